@@ -32,14 +32,17 @@ type Founding struct {
 	Founders  []Founder
 }
 
+// Alone reports whether the server bootstraps a cluster without other founders.
+func (f Founding) Alone() bool { return f.Bootstrap && len(f.Founders) == 0 }
+
 // findCluster calls Config.Form if the data directory has no state, and commits this member to the resulting cluster.
-func (n *Node) findCluster(p store.Position) error {
+func (n *Node) findCluster(p store.Position) (Founding, error) {
 	last, err := n.log.LastIndex()
 	if err != nil {
-		return err
+		return Founding{}, err
 	}
 	if n.config.Form == nil || p.Index > 0 || last > 0 {
-		return nil
+		return Founding{}, nil
 	}
 	f, err := n.config.Form(Forming{
 		NodeID: n.identity.NodeID, ClusterID: n.identity.ClusterID, SupportedLevel: n.config.SupportedLevel,
@@ -50,13 +53,13 @@ func (n *Node) findCluster(p store.Position) error {
 		Self: Founder{ServerID: string(identity.ServerID(n.identity)), Address: n.network.Addr().String()},
 	})
 	if err != nil {
-		return err
+		return Founding{}, err
 	}
 	if err := n.reserveCluster(f.ClusterID); err != nil {
-		return err
+		return Founding{}, err
 	}
 	n.config.Bootstrap, n.config.Founders = f.Bootstrap, f.Founders
-	return nil
+	return f, nil
 }
 
 func (n *Node) reserveCluster(clusterID string) error {

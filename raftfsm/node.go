@@ -45,6 +45,7 @@ type Node struct {
 	peerMonitor  *peerMonitor
 	clockMonitor *clockMonitor
 	voterPolls   voterPolls
+	foreignDials foreignDials
 	appliedLog   *appliedLog
 	space        *disk.Room
 	memory       *memoryGuard

@@ -70,7 +70,7 @@ func (n *Node) open() error {
 	}
 	n.network, err = stream.Listen(stream.Config{
 		Addr: c.RaftAddr, AdvertiseHost: c.AdvertiseHost, ClusterID: n.identity.ClusterID, Logger: c.Logger, Security: c.Security,
-		Network: c.Network,
+		Network: c.Network, OnForeign: n.noteForeignDial,
 	})
 	if err != nil {
 		return err
@@ -111,12 +111,14 @@ func (n *Node) open() error {
 	}
 	n.replica = newReplica(machine, position, &checksums{dir: c.DataDir, metrics: n.metrics}, c.Events)
 	n.replica.logger, n.replica.onPanic = c.Logger, c.OnPanic
-	if err := n.findCluster(position); err != nil {
+	founding, err := n.findCluster(position)
+	if err != nil {
 		return err
 	}
 	if err := n.assemble(&r, alone); err != nil {
 		return err
 	}
+	n.foreignDials.bootstrappedAlone.Store(founding.Alone())
 	if err := n.metrics.register(n); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}

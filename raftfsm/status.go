@@ -98,6 +98,9 @@ func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
 	if n.removed.Load() {
 		problems = append(problems, removedProblem)
 	}
+	if n.MayBeSecondCluster() {
+		problems = append(problems, secondClusterProblem)
+	}
 	if p := n.checkpoints.degraded(); p != "" {
 		problems = append(problems, p)
 	}

@@ -99,7 +99,7 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
 		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
 		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.concurrency.long), guard: s.guard, port: port, budget: s.budget,
-		short: s.shortCalls, reword: s.cfg.Reword,
+		short: s.shortCalls, reword: s.cfg.Reword, checkCluster: s.checkCluster,
 	}
 }
 
@@ -183,6 +183,8 @@ type interceptor struct {
 	budget    *intake.Budget
 	reword    rewording
 
+	checkCluster func(method string) error
+
 	authenticating, reflecting atomic.Int32 // requests in progress
 }
 
@@ -192,6 +194,9 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	ctx = node.BeginCall(access.ArrivedOn(ctx, i.port), i.timeline())
 	func() {
 		defer i.recover(&err)
+		if err = i.checkCluster(info.FullMethod); err != nil {
+			return
+		}
 		if members.IsLong(info.FullMethod, req) {
 			var end func()
 			if end, err = i.long.Begin(ctx, info.FullMethod); err != nil {
@@ -223,6 +228,10 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 			return
 		}
 		defer release()
+		if err = i.checkCluster(info.FullMethod); err != nil {
+			return
+		}
+		limited = checkedStream{limited, info.FullMethod, i.checkCluster}
 		var end func()
 		if end, err = i.long.Begin(stream.Context(), info.FullMethod); err != nil {
 			return

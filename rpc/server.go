@@ -126,7 +126,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	return httpapi.New(httpapi.Config{
 		Node: c.Node, Guard: s.guard, Dial: s.inner.DialContext, Direct: s.direct.call,
 		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
-		Retired: s.retired.Load, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
+		Retired: s.retired.Load, SecondCluster: s.mayBeSecondCluster, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
 		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
 		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget, Reword: c.Reword,
 		AllowedHosts: hosts, OwnHosts: []string{c.HTTPAddr, c.AdvertiseHost}, Loopback: isTCP && addr.IP.IsLoopback(),
@@ -265,13 +265,13 @@ func (s *Server) stop() error {
 	return errors.Join(err, s.http.Close(), s.peers.Close())
 }
 
-// watchHealth updates the health service, which reports SERVING while a leader is known and the server is not retired.
+// watchHealth updates the health service, which reports SERVING while a leader is known and the server accepts new clients.
 func (s *Server) watchHealth(ctx context.Context) {
 	tick := aligned.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	ready := s.cfg.Node.Ready()
 	for {
-		s.setHealth(s.cfg.Node.Status().LeaderID != "" && !s.retired.Load())
+		s.setHealth(s.cfg.Node.Status().LeaderID != "" && !s.retired.Load() && !s.mayBeSecondCluster())
 		select {
 		case <-ctx.Done():
 			return

@@ -106,6 +106,7 @@ func (c *Claim) inspect() error {
 		switch filepath.Join(string(c.Dir), e.Name()) {
 		case c.Dir.Restoring() + disk.New: // a restore crashed while writing its marker
 		case c.Dir.path(tagName), c.Dir.Lock(), c.Dir.Incoming(), c.Dir.path("lost+found"): // lost+found exists at a mount point
+		case c.Dir.path(authName): // Fill sets it anyway
 		case c.Dir.State():
 			state = true
 		case c.Dir.Identity():
@@ -154,12 +155,16 @@ func (c *Claim) Begin(clusterID string) error {
 	return disk.Sync(string(c.Dir))
 }
 
-// Fill durably moves a prepared state file into the directory and writes the member's identity.
+// Fill durably moves a prepared state file into the directory and writes the member's identity. A backup does not say whether its
+// cluster required authentication, so Fill marks the directory as requiring it.
 func (c *Claim) Fill(image string, id Identity) error {
 	if err := disk.Sync(image); err != nil {
 		return err
 	}
 	if err := disk.MoveDurably(image, c.Dir.State()); err != nil {
+		return err
+	}
+	if err := SetAuthRequired(string(c.Dir), true); err != nil {
 		return err
 	}
 	return SaveIdentity(string(c.Dir), id)

@@ -34,6 +34,7 @@ const (
 	quarantineName = "quarantine"
 	setAsideName   = "set-aside"
 	sessionsName   = "host-sessions"
+	authName       = "auth-required"
 
 	// asidePattern matches the directories that SetAside creates, whose names end with a time.
 	asidePattern = "aside-????????T??????.???Z"
@@ -46,7 +47,7 @@ func usedNames() []string {
 		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
 		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
 		restoringName, restoringName + disk.New, activityName, activityName + disk.New, sessionsName, sessionsName + disk.New,
-		unixsocket.Name, unixsocket.DashboardName,
+		unixsocket.Name, unixsocket.DashboardName, authName,
 	}
 }
 

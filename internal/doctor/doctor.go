@@ -74,6 +74,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 			d.checkMetrics(ctx, m)
 			d.memory(m)
 			d.streams(m)
+			d.checkJoin(m)
 		}
 		d.backups()
 		d.limits(ctx)

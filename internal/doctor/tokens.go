@@ -35,6 +35,7 @@ func (d *Doctor) tokens(ctx context.Context) {
 	}
 	before := len(d.Findings)
 	for _, t := range list {
+		d.checkTokenOrigin(t)
 		d.checkToken(t)
 	}
 	if len(d.Findings) == before {
@@ -42,13 +43,15 @@ func (d *Doctor) tokens(ctx context.Context) {
 	}
 }
 
-// tokenExpiry reports the names whose newest token or OIDC grant is about to expire, or has just expired.
+// tokenExpiry reports the names whose newest token or OIDC grant is about to expire, or has just expired, and those that were
+// created without authentication.
 func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
 	if d.ClientOnly {
 		return nil
 	}
 	list, err := d.listTokens(ctx)
 	for _, t := range list {
+		d.checkTokenOrigin(t)
 		end, fix := t.GetExpiresAt(), "if it is still needed, revoke the grant and create it again"
 		for _, s := range t.GetSecrets() {
 			if !s.GetSession() {

@@ -115,7 +115,7 @@ func (c settings) member(ctx context.Context) (m server.Config, err error) {
 			Surroundings: c.securityReport, Reword: fieldNames,
 		},
 		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.forTest, RequireSocket: c.Join,
-		Logger: c.logger(),
+		Logger: c.logger(), Insecure: c.Insecure,
 	}
 	if err := c.secure(&m); err != nil || c.BackupTo == nil {
 		return m, err

@@ -26,6 +26,9 @@ type Config struct {
 	Version string
 	// Security enables TLS on all ports. Nil serves plaintext.
 	Security *cert.Security
+	// Reachable means that other machines can reach a port. Without authentication, New then returns ErrAuthRequired if the data
+	// directory was restored or has been served with authentication. Insecure overrides that, and erases the directory's record of it.
+	Reachable, Insecure bool
 	// Reload triggers an immediate reload of the certificate files. It may be nil.
 	Reload <-chan os.Signal
 
@@ -64,6 +67,8 @@ type MembershipConfig struct {
 	// Exposed is non-nil if the ports are unprotected. The server then refuses to bootstrap a new cluster, and returns this error. A member
 	// of an existing cluster only logs a warning.
 	Exposed error
+	// RaftReachable means that other machines can dial the Raft port. The server then waits for them before it bootstraps alone.
+	RaftReachable bool
 	// LeaveOnStop removes the member from the cluster during a graceful shutdown.
 	LeaveOnStop bool
 	// StatefulSet, if set, makes the membership follow its replica count.

@@ -38,6 +38,9 @@ func New(ctx context.Context, c Config) (*Server, error) {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+	if err := c.checkAuthRequired(); err != nil {
+		return nil, err
+	}
 	s := &Server{config: c, credentials: memberCredentials{c.Security, c.API.Bootstrap.Token}}
 	defer s.watchCertificates(ctx)() // certificates can be renewed while the member waits for its cluster
 	protectBackups(&c)
@@ -45,6 +48,8 @@ func New(ctx context.Context, c Config) (*Server, error) {
 	if err := s.openNode(ctx, registry); err != nil {
 		return nil, err
 	}
+	c.recordAuthRequired()
+	registry.MustRegister(c.Membership.bootstrapsAloneMetric())
 	if err := attachBackups(&c, s.node, registry); err != nil {
 		return nil, errors.Join(err, s.closeNode(ctx))
 	}
@@ -73,7 +78,7 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
 		node.Memory = s.memory.nodeConfig()
 	}
-	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return s.former.Form(s.credentials.context(ctx), f) }
+	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return s.form(ctx, f) }
 	node.Security, node.Logger, node.Registerer, node.Now, node.Network = c.Security, c.Logger, registry, c.Now, c.Network
 	s.node, err = raftfsm.Open(node)
 	return err

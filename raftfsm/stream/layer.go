@@ -30,6 +30,7 @@ type Layer struct {
 	clusterID atomic.Pointer[string] // empty until this member has a cluster; all connections are rejected until then
 	logger    *slog.Logger
 	security  *cert.Security // nil if TLS is disabled
+	onForeign func(clusterID string, from net.Addr)
 
 	accepted chan *memberConn // for raft
 	peers    chan *memberConn // for the members' gRPC
@@ -69,6 +70,9 @@ type Config struct {
 	StallTimeout time.Duration
 	// Network carries the connections. The default is TCP.
 	Network network.Network
+	// OnForeign, if set, is called for each rejected connection from a member of another cluster. With TLS, that member has presented a
+	// member certificate.
+	OnForeign func(clusterID string, from net.Addr)
 }
 
 // Listen returns a Layer that listens on c.Addr.
@@ -88,6 +92,7 @@ func Listen(c Config) (*Layer, error) {
 		advertise: memberAddr(net.JoinHostPort(cmp.Or(c.AdvertiseHost, host), port)),
 		logger:    c.Logger,
 		security:  c.Security,
+		onForeign: c.OnForeign,
 		accepted:  make(chan *memberConn),
 		peers:     make(chan *memberConn),
 		prefaces:  make(chan struct{}, maxPrefaces),
@@ -159,6 +164,9 @@ func (s *Layer) handlePreface(c net.Conn) {
 			level = slog.LevelWarn
 		}
 		s.logger.Log(context.Background(), level, "rejected a member connection", "from", c.RemoteAddr(), "error", err)
+		if theirs, _ := errors.AsType[foreignError](err); theirs != "" && s.onForeign != nil {
+			s.onForeign(string(theirs), c.RemoteAddr())
+		}
 		s.drop(c)
 		return
 	}

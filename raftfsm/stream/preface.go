@@ -39,6 +39,14 @@ var (
 	errNotMember = errors.New("not a Rowlock member")
 )
 
+// foreignError is ErrForeignCluster with the dialer's cluster ID, which is empty if the dialer has no cluster.
+type foreignError string
+
+func (e foreignError) Error() string {
+	return fmt.Sprintf("%v: received %q", ErrForeignCluster, string(e))
+}
+func (foreignError) Unwrap() error { return ErrForeignCluster }
+
 // sendPreface performs the dialer's side of the preface. It returns ErrForeignCluster if the acceptor rejects the cluster ID.
 func sendPreface(c net.Conn, magic, clusterID string, deadline time.Time) error {
 	if err := c.SetDeadline(deadline); err != nil {
@@ -94,7 +102,7 @@ func receivePreface(c net.Conn, clusterID string, timeout time.Duration) (magic 
 	}
 	if string(theirs) != clusterID || clusterID == "" {
 		_, _ = c.Write([]byte{prefaceForeign}) // the connection is rejected even if this write fails
-		return "", fmt.Errorf("%w: received %q", ErrForeignCluster, theirs)
+		return "", foreignError(theirs)
 	}
 	if _, err := c.Write([]byte{prefaceOK}); err != nil {
 		return "", fmt.Errorf("reply to preface: %w", err)

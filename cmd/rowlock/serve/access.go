@@ -39,7 +39,8 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
-	flags.BoolVar(&a.insecure, "insecure", false, "allow a new cluster on non-loopback addresses without TLS or authentication")
+	flags.BoolVar(&a.insecure, "insecure", false,
+		"allow a new, restored or formerly secured cluster on non-loopback addresses without TLS or authentication")
 	cli.Settings(flags, "insecure")
 }
 
@@ -126,4 +127,14 @@ func (a *accessFlags) exposed(listeners []listener, security *cert.Security, cre
 		return nil
 	}
 	return cli.Exitf(cli.ExitRefused, "--%s is not a loopback address: %s, or pass --insecure on a trusted network", port, remedy)
+}
+
+// authRequiredError adds advice to server.ErrAuthRequired.
+func (s *serveFlags) authRequiredError(err error) error {
+	remedy := "set --bootstrap-token-file or --tls-require-client-cert"
+	if s.credentials.Path != "" {
+		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
+	}
+	return cli.Exitf(cli.ExitRefused, "%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
+		"'rowlock server --insecure'", err, reachable(s.listeners()), remedy, s.dataDir)
 }

@@ -62,10 +62,11 @@ func (s *serveFlags) config(
 		},
 		Membership: server.MembershipConfig{
 			Join: member.join, BootstrapExpect: member.bootstrapExpect, LeaveOnStop: member.leaveOnStop, StatefulSet: member.replicas,
-			Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path),
+			Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path), RaftReachable: server.Reachable(s.raftAddr),
 		},
 		Audit:  server.AuditConfig{Path: s.access.auditFile, Size: int64(s.access.auditSize), Keep: s.access.auditFiles},
 		Memory: s.memory.config(), Backups: schedule, ShutdownDelay: member.shutdownDelay, AddProcessors: p.Getenv("GOMAXPROCS") == "",
 		Version: p.Version, Security: security, Logger: logger, Now: p.Now,
+		Reachable: reachable(s.listeners()) != "", Insecure: s.access.insecure,
 	}, nil
 }

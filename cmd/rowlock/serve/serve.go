@@ -151,6 +151,8 @@ func serveError(flags *serveFlags, err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, server.ErrAuthRequired):
+		return flags.authRequiredError(err)
 	case errors.As(err, &busy) && busy.Op == "listen":
 		for _, l := range flags.listeners() {
 			if busy.Addr != nil && l.addr == busy.Addr.String() {

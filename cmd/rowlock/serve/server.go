@@ -28,10 +28,13 @@ func ServerCommand(p *cli.Program) *cobra.Command {
 A server with existing state resumes from its data directory. A new server requires --join, --bootstrap-expect
 or both. If it finds a cluster at the --join addresses, it joins as a standby and is promoted while there are
 fewer than --max-voters voters. Otherwise, --bootstrap-expect servers form a new cluster; start them together
-with the same flags. A member that lost its disk rejoins its cluster instead of forming an empty one.
+with the same flags. With --join, a member that lost its disk rejoins its cluster instead of forming an empty
+one.
 
 To form a cluster on addresses other than loopback, configure TLS and authentication (see 'rowlock cert' and
-'rowlock token new'), or pass --insecure on a trusted network.
+'rowlock token new'), or pass --insecure on a trusted network. A server on such addresses also refuses to
+start without authentication if its data directory was restored or has been served with authentication.
+--insecure overrides that, also for later starts.
 
 On SIGTERM, the server reports not ready, transfers leadership, releases its embedded worker's tasks and
 finishes in-flight requests. A second signal stops it immediately, unless it repeats the first within a

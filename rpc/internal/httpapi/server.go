@@ -49,6 +49,8 @@ type Config struct {
 	LongRequests, LongPerConn int
 	// Retired reports whether the member is about to stop.
 	Retired func() bool
+	// SecondCluster reports whether the server may have started a second cluster by accident. It may be nil.
+	SecondCluster func() bool
 	// Within derives a context that is cancelled when the member stops.
 	Within func(context.Context) (context.Context, func())
 	// LiveStreams counts the open streams of POST /v1/live.
@@ -176,6 +178,8 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
 	case s.cfg.Retired():
 		writeText(w, http.StatusServiceUnavailable, "this member is stopping")
+	case s.cfg.SecondCluster != nil && s.cfg.SecondCluster():
+		writeText(w, http.StatusServiceUnavailable, "this server has bootstrapped a new cluster, but members of another cluster keep dialing it")
 	case st.Removed:
 		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster")
 	case st.LeaderID == "":

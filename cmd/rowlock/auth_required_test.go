@@ -1,0 +1,125 @@
+package main
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/doctor"
+)
+
+// reachablePort counts as reachable, as every host name but localhost does, yet it is on loopback.
+const reachablePort = "--http-addr=LOCALHOST:0"
+
+// mustRun runs a command that must succeed, and returns its output.
+func mustRun(t *testing.T, addr string, args ...string) string {
+	t.Helper()
+	code, stdout, stderr := run(t, addr, args...)
+	if code != cli.ExitDone {
+		t.Fatalf("%v: exit code %d: %s", args, code, stderr)
+	}
+	return stdout
+}
+
+// memberTLS creates a CA and a member's certificate in dir, and returns the server's flags.
+func memberTLS(t *testing.T, dir string) []string {
+	t.Helper()
+	mustRun(t, "", "cert", "init", "--dir", dir)
+	mustRun(t, "", "cert", "issue", "--dir", dir, "--member", "--name", "server")
+	return []string{"--tls-cert", filepath.Join(dir, "server.pem"), "--tls-key", filepath.Join(dir, "server.key"), "--tls-ca", filepath.Join(dir, "ca.pem")}
+}
+
+// checkStart starts and stops the server n1, and checks whether it refuses to run without authentication.
+func checkStart(t *testing.T, dataDir, when string, refused bool, flags ...string) {
+	t.Helper()
+	s, err := boot(append([]string{"server", "--data-dir", dataDir, "--node-id", "n1", "--bootstrap-expect", "1"}, flags...)...)
+	if err == nil {
+		s.stop()
+	}
+	if (err != nil) != refused || refused && !strings.Contains(err.Error(), "neither a bootstrap token nor required client certificates") {
+		t.Fatalf("%s: got %v, want a refusal: %t", when, err, refused)
+	}
+}
+
+func TestSecuredDirectoryIsNotServedOpen(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	data, token, tls := filepath.Join(dir, "data"), "--bootstrap-token-file="+filepath.Join(dir, "token"), memberTLS(t, dir)
+	mustRun(t, "", "token", "new", "--out", filepath.Join(dir, "token"))
+	checkStart(t, data, "at first", false)
+	checkStart(t, data, "never secured", false, reachablePort)
+	checkStart(t, data, "while tokens are being enabled", false, reachablePort, token, "--accept-anonymous")
+	checkStart(t, data, "after that was abandoned", false, reachablePort)
+	for name, secured := range map[string][]string{"a token": {token}, "certificates": append(slices.Clone(tls), "--tls-require-client-cert")} {
+		checkStart(t, data, "with "+name, false, append(secured, reachablePort)...)
+		checkStart(t, data, "on loopback, without "+name, false)
+		checkStart(t, data, "without "+name, true, reachablePort)
+		checkStart(t, data, "with only TLS, without "+name, true, append(slices.Clone(tls), reachablePort)...)
+		checkStart(t, data, "with --insecure, without "+name, false, reachablePort, "--insecure")
+		checkStart(t, data, "after --insecure, without "+name, false, reachablePort)
+	}
+}
+
+func TestRestoredDirectoryIsNotServedOpen(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	mustRun(t, "", "token", "new", "--out", file("token"))
+	s := started(t, "dev", "--bootstrap-token-file", file("token"))
+	mustRun(t, s.API, "backup", "save", "--to", file("saved.rowlock"), "--token-file", file("token"))
+	s.stop()
+	mustRun(t, "", "backup", "verify", "--from", file("saved.rowlock"))
+	mustRun(t, "", "backup", "restore", "--from", file("saved.rowlock"), "--data-dir", file("data"), "--node-id", "n1",
+		"--advertise-raft", "127.0.0.1:1", "--yes")
+
+	checkStart(t, file("data"), "a drill on loopback", false, "--drill")
+	checkStart(t, file("data"), "a reachable drill", true, "--drill", reachablePort)
+	code, _, stderr := run(t, "", "server", "--data-dir", file("data"), "--node-id", "n1", "--credentials-dir", file("missing"),
+		"--api-addr=127.0.0.1:0", "--raft-addr=127.0.0.1:0", reachablePort)
+	if code != cli.ExitRefused || !strings.Contains(stderr, "into --credentials-dir "+file("missing")) || !strings.Contains(stderr, "--insecure") {
+		t.Errorf("before the credentials are copied: exit code %d: %s", code, stderr)
+	}
+	checkStart(t, file("data"), "with the token", false, reachablePort, "--bootstrap-token-file", file("token"))
+	checkStart(t, file("data"), "as the chart runs it with insecure: true", false, reachablePort, "--insecure")
+}
+
+func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	bootstrap := filepath.Join(dir, "token")
+	mustRun(t, "", "token", "new", "--out", bootstrap)
+	admin, secured := "--token-file="+bootstrap, "--bootstrap-token-file="+bootstrap
+	on := func(flags []string, commands ...string) {
+		t.Helper()
+		s := started(t, append([]string{"dev", "--data-dir", filepath.Join(dir, "data")}, flags...)...)
+		defer s.stop()
+		for _, c := range commands {
+			mustRun(t, s.API, strings.Fields(strings.Replace(c, "ADMIN", admin, 1))...)
+		}
+	}
+	on([]string{secured}, "token create honest --role admin ADMIN", "token create rotated --role admin ADMIN")
+	on(nil, "token create open --role admin", "token create mended --role admin", "token rotate rotated", "token create sso --role admin --subject x")
+	on([]string{secured, "--accept-anonymous"}, "token create early --role admin", "token rotate mended --overlap 0 ADMIN")
+
+	s := started(t, "dev", "--data-dir", filepath.Join(dir, "data"), secured)
+	defer s.stop()
+	for _, command := range [][]string{{"doctor"}, {"doctor", "security"}} {
+		_, out, _ := run(t, s.API, append(command, admin, "-o", "json")...)
+		var all []doctor.Finding
+		if err := json.Unmarshal([]byte(out), &all); err != nil {
+			t.Fatal(err)
+		}
+		var named []string
+		for _, f := range all {
+			if strings.Contains(f.Found, "created without authentication") {
+				named = append(named, f.Subject)
+			}
+		}
+		if want := []string{"early", "open", "rotated", "sso"}; !slices.Equal(named, want) {
+			t.Errorf("%v names %v, want %v", command, named, want)
+		}
+	}
+}

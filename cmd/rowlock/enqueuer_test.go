@@ -1,0 +1,91 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestEnqueuerWithTheCommandLineAndTheGoSDK(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	mustRun(t, "", "token", "new", "--out", file("admin"))
+	s := started(t, "dev", "--bootstrap-token-file", file("admin"))
+	defer s.stop()
+	admin, web := "--token-file="+file("admin"), "--token-file="+file("web")
+	mustRun(t, s.API, "token", "create", "web", "--role", "enqueuer", "--queues", "mail", "--out", file("web"), admin)
+
+	id := strings.TrimSpace(mustRun(t, s.API, "enqueue", "mail", "--unique-key", "k", web))
+	if out := mustRun(t, s.API, "enqueue", "mail", "--unique-key", "k", "--unique-mode", "return", web); strings.Contains(out, id) {
+		t.Errorf("a duplicate printed %q", out)
+	}
+	if err := os.WriteFile(file("tasks.jsonl"), []byte("{}\n{}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		mustRun(t, s.API, "enqueue", "mail", "--from-file", file("tasks.jsonl"), "--request-id", "file", web)
+	}
+	if code, _, stderr := run(t, s.API, "enqueue", "mail", "--wait", web); code != cli.ExitRefused || !strings.Contains(stderr, "was enqueued") {
+		t.Errorf("--wait: exit code %d: %s", code, stderr)
+	}
+
+	secret, err := os.ReadFile(file("web"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := client.Token(func() (string, error) { return strings.TrimSpace(string(secret)), nil }, true)
+	c, err := client.New(client.Config{Addrs: []string{s.API}, CallCredentials: token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	job, mail := client.Raw("job", nil), client.Queue("mail")
+	if r, err := c.Enqueue(t.Context(), job, mail); err != nil || r.ID == "" {
+		t.Errorf("got %+v, %v", r, err)
+	}
+	if r, err := c.Enqueue(t.Context(), job, mail, client.Unique("k"), client.UniqueMode(client.Return)); err != nil || !r.Existing || r.ID != "" {
+		t.Errorf("a duplicate: got %+v, %v", r, err)
+	}
+	if _, err := c.Enqueue(t.Context(), job, mail, client.Unique("k"), client.UniqueMode(client.Replace)); !errors.Is(err, client.ErrDenied) {
+		t.Errorf("replace: got %v, want a denial", err)
+	}
+	if _, err := c.Wait(t.Context(), id); !errors.Is(err, client.ErrDenied) {
+		t.Errorf("wait: got %v, want a denial", err)
+	}
+	if out := mustRun(t, s.API, "queue", "get", "mail", "-o", "json", admin); !strings.Contains(out, `"pending": 5`) {
+		t.Errorf("want 5 pending tasks: %s", out)
+	}
+}
+
+func TestEnqueuerRequiresItsFeatureLevel(t *testing.T) {
+	t.Parallel()
+	s := started(t, "server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1", "--max-feature-level", "9")
+	defer s.stop()
+	mustRun(t, s.API, "token", "create", "shop", "--role", "producer")
+	conn, err := grpc.NewClient(s.API, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	api, grants := rowlockv1.NewAccessServiceClient(conn), []*rowlockv1.Grant{{Role: "viewer"}, {Role: " Enqueuer"}}
+	check := func(_ any, err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), "requires feature level 10") {
+			t.Errorf("got %v, want a refusal that names the level", err)
+		}
+	}
+	check(api.CreateToken(t.Context(), &rowlockv1.CreateTokenRequest{Name: "web", Grants: grants}))
+	check(api.CreateToken(t.Context(), &rowlockv1.CreateTokenRequest{Name: "web", Grants: grants, Subject: "s"}))
+	check(api.CreateToken(t.Context(), &rowlockv1.CreateTokenRequest{Name: "web", Grants: grants, Group: "g"}))
+	check(api.SetGrants(t.Context(), &rowlockv1.SetGrantsRequest{Name: "shop", Grants: grants}))
+}

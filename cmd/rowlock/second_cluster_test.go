@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/doctor"
+	"github.com/rowlock/rowlock/raftfsm/stream"
+	"github.com/rowlock/rowlock/test/cluster"
+)
+
+// dialAsOtherCluster dials a Raft port without TLS as a member of another cluster, twice before it returns and then until the test ends.
+func dialAsOtherCluster(t *testing.T, address string) {
+	t.Helper()
+	layer, err := stream.Listen(stream.Config{Addr: "127.0.0.1:0", ClusterID: "other", Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	layer.DialPeer(t.Context(), address)
+	layer.DialPeer(t.Context(), address)
+	done := make(chan struct{})
+	t.Cleanup(func() { <-done })
+	go func() {
+		defer close(done)
+		defer layer.Close()
+		for t.Context().Err() == nil {
+			layer.DialPeer(t.Context(), address)
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+}
+
+func TestRestoreWhileAnotherClusterDials(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := started(t, "server", "--data-dir", filepath.Join(dir, "data"), "--bootstrap-expect", "1")
+	t.Cleanup(func() { s.stop() })
+	mustRun(t, s.API, "enqueue", "mail")
+	dialAsOtherCluster(t, s.Raft)
+	awaitFinding(t, s.API, "members of another cluster keep dialing it", "")
+	cluster.Eventually(t, "a refusal", func(context.Context) (bool, error) {
+		code, _, stderr := run(t, s.API, "queue", "list", "--call-timeout", "1s")
+		return code == cli.ExitUnavailable && strings.Contains(stderr, "another cluster"), nil
+	})
+	mustRun(t, s.API, "cluster", "status")
+	mustRun(t, s.API, "cluster", "members")
+	mustRun(t, s.API, "backup", "save", "--to", filepath.Join(dir, "saved.rowlock"))
+	mustRun(t, s.API, "backup", "restore", "--from", filepath.Join(dir, "saved.rowlock"), "--yes")
+	mustRun(t, s.API, "cluster", "resume")
+	mustRun(t, s.API, "enqueue", "mail")
+}
+
+func TestDialerWithoutACertificateDoesNotStopAServer(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := started(t, slices.Concat([]string{"server", "--data-dir", filepath.Join(dir, "data"), "--bootstrap-expect", "1"}, memberTLS(t, dir))...)
+	t.Cleanup(func() { s.stop() })
+	dialAsOtherCluster(t, s.Raft)
+	mustRun(t, s.API, "enqueue", "mail", "--tls-ca", filepath.Join(dir, "ca.pem"))
+}
+
+func TestOnlyAReachableServerWaitsForFormerMembers(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]bool{"127.0.0.1:0": false, "LOCALHOST:0": true} { // see reachablePort
+		s := started(t, "server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1", "--insecure", "--raft-addr", address)
+		s.stop()
+		if got := strings.Contains(s.log.String(), "waiting for members of an earlier cluster"); got != want {
+			t.Errorf("%s: waited: %t, want %t", address, got, want)
+		}
+	}
+}
+
+func TestDoctorWarnsOfAGrownClusterWithoutJoin(t *testing.T) {
+	t.Parallel()
+	first := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1")
+	defer first.stop()
+	warned := func() (members []string) {
+		for _, f := range findings(t, first.API) {
+			if f.Check == "join" && f.Grade == doctor.Warning {
+				members = append(members, f.Subject)
+			}
+		}
+		return members
+	}
+	if got := warned(); len(got) > 0 {
+		t.Errorf("a single server got a warning: %v", got)
+	}
+	second := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n2", "--join", first.API)
+	defer second.stop()
+	awaitFinding(t, first.API, "no --join", "restart it with --join")
+	if got := warned(); slices.Contains(got, "n2") {
+		t.Errorf("got warnings for %v, although n2 has --join", got)
+	}
+}

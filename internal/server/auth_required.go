@@ -1,0 +1,44 @@
+package server
+
+import (
+	"errors"
+
+	"github.com/rowlock/rowlock/store"
+)
+
+// ErrAuthRequired keeps a server whose credentials are missing from giving everyone access to its data.
+var ErrAuthRequired = errors.New("the data directory was restored or has been served with authentication, " +
+	"but this server has neither a bootstrap token nor required client certificates")
+
+func (c *Config) hasCredentials() bool {
+	return len(c.API.Bootstrap.Hashes) > 0 || c.requiresCertificates()
+}
+
+func (c *Config) requiresCertificates() bool { return c.Security != nil && c.Security.Clients }
+
+// checkAuthRequired must precede every listener.
+func (c *Config) checkAuthRequired() error {
+	if !c.Reachable || c.Insecure || c.hasCredentials() {
+		return nil
+	}
+	required, err := store.AuthRequired(c.Node.DataDir)
+	if required {
+		return ErrAuthRequired
+	}
+	return err
+}
+
+// recordAuthRequired updates the marker in the data directory, whose lock the node must hold. A start on loopback keeps the marker, and a
+// server that still accepts anonymous requests does not set it.
+func (c *Config) recordAuthRequired() {
+	var err error
+	switch {
+	case c.requiresCertificates() || c.hasCredentials() && !c.API.Anonymous:
+		err = store.SetAuthRequired(c.Node.DataDir, true)
+	case c.Insecure:
+		err = store.SetAuthRequired(c.Node.DataDir, false)
+	}
+	if err != nil { // a member must start on a full disk
+		c.Logger.Warn("cannot record whether the next start requires authentication", "error", err)
+	}
+}

@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// lastWithoutAuthMarker is the commit of 0.7.0.
+const lastWithoutAuthMarker = "22d17fce0d00"
+
+// TestAuthRequiredAcrossVersions checks that an upgrade stops no open server, that doctor names the tokens that the older version let
+// anyone create, and that the older version opens a directory that requires authentication.
+func TestAuthRequiredAcrossVersions(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	released, err := process.BuildReleased(t.Context(), dir, lastWithoutAuthMarker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token, server := filepath.Join(dir, "token"), []string{"server", "--data-dir", filepath.Join(dir, "data"), "--bootstrap-expect", "1", "--max-feature-level", "9"}
+	start := func(program string, flags ...string) (*process.Node, error) {
+		// Every host name but localhost counts as reachable, although this one is on loopback.
+		addresses := &process.Node{API: "127.0.0.1:0", Raft: "127.0.0.1:0", HTTP: "LOCALHOST:0"}
+		n, err := process.StartNode(limited(t), program, addresses, append(server, flags...)...)
+		if err == nil {
+			t.Cleanup(func() { kill(t, n.Process) })
+		}
+		return n, err
+	}
+	started := func(program string, flags ...string) *process.Node {
+		t.Helper()
+		n, err := start(program, flags...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	n := started(released, "--insecure")
+	must(t, n, "token", "new", "--out", token)
+	must(t, n, "token", "create", "stranger", "--role", "admin")
+	id := strings.TrimSpace(must(t, n, "enqueue", "mail"))
+	stop(t, n.Process)
+	stop(t, started(released, "--bootstrap-token-file", token).Process)
+	stop(t, started(binary).Process)
+
+	n = started(binary, "--bootstrap-token-file", token)
+	if _, out, _ := rowlock(t, n, "doctor", "--token-file", token); !strings.Contains(out, "token revoke stranger") {
+		t.Errorf("doctor does not name the token: %s", out)
+	}
+	stop(t, n.Process)
+	if _, err := start(binary); err == nil || !strings.Contains(err.Error(), "neither a bootstrap token") {
+		t.Errorf("without the token: got %v, want a refusal", err)
+	}
+	must(t, started(released, "--bootstrap-token-file", token), "task", "get", id, "--token-file", token)
+}

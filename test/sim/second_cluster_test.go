@@ -1,0 +1,186 @@
+package sim_test
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/sim"
+)
+
+// firstServer runs a scenario on one server that has --bootstrap-expect 1 and, until *joins is set, no --join. Added members only join.
+func firstServer(t *testing.T, joins *bool, script func(t *testing.T, c *sim.Cluster)) {
+	t.Parallel()
+	sim.Run(t, sim.Config{Members: 1, Configure: func(m *sim.Member, c *server.Config) {
+		c.Membership.RaftReachable = true
+		if m.Name != "n0" {
+			c.Membership.BootstrapExpect = 0
+		} else if !*joins {
+			c.Membership.Join = nil
+		}
+	}}, script)
+}
+
+// growAndLoseFirstDisk adds two members, and restarts the first server with an empty disk.
+func growAndLoseFirstDisk(t *testing.T, c *sim.Cluster) {
+	t.Helper()
+	c.Add().Start()
+	c.Add().Start()
+	c.AwaitVoters(3)
+	c.Members[0].Wipe()
+	time.Sleep(time.Minute) // the others' backoffs reach their maximum
+	c.Members[0].Start()
+}
+
+// accepts reports whether a member accepts a task. A refusal must have the reason second_cluster.
+func accepts(t *testing.T, p *sim.Program, m *sim.Member) bool {
+	t.Helper()
+	response, err := p.HTTP.Post(m.URL+"/v1/tasks", "application/json", strings.NewReader(`{"tasks": [{"queue": "q"}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	if response.StatusCode != 200 && (response.StatusCode != 503 || !strings.Contains(string(body), `"second_cluster"`)) {
+		t.Fatalf("got %s: %s", response.Status, body)
+	}
+	return response.StatusCode == 200
+}
+
+// dialRaft sends text to a member's Raft port, and waits until the member closes the connection.
+func dialRaft(t *testing.T, p *sim.Program, m *sim.Member, text string) {
+	t.Helper()
+	conn, err := p.Dial(t.Context(), m.Status().Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	io.WriteString(conn, text)
+	io.Copy(io.Discard, conn)
+}
+
+const foreignPreface = "ROWLOCK1\x05other"
+
+func TestFirstServerThatLostItsDiskAcknowledgesNothing(t *testing.T) {
+	joins := false
+	firstServer(t, &joins, func(t *testing.T, c *sim.Cluster) {
+		growAndLoseFirstDisk(t, c)
+		first, p := c.Members[0], c.Program("producer")
+		if err := first.AwaitReady(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for range 30 {
+			if accepts(t, p, first) {
+				t.Fatal("the second cluster accepted a task")
+			}
+			time.Sleep(time.Second)
+		}
+		id := enqueue(t, p) // the client knows all three addresses
+		if got := bodyOf(t.Context(), p, c.Members[1].URL+"/v1/tasks/"+id); !strings.Contains(got, `"pending"`) {
+			t.Errorf("the original cluster says %s", got)
+		}
+		for path, want := range map[string]string{"/readyz": "this server has bootstrapped", "/healthz": "ok"} {
+			if got := bodyOf(t.Context(), p, first.URL+path); !strings.HasPrefix(got, want) {
+				t.Errorf("%s says %q, want %q", path, got, want)
+			}
+		}
+		if !strings.Contains(c.Log(), "start it with --join") || !strings.Contains(first.Status().Degraded, "start it with --join") {
+			t.Errorf("the log or the status lacks the advice: %q", first.Status().Degraded)
+		}
+
+		joins = true
+		first.Wipe()
+		first.Start()
+		c.Await("the first server to rejoin", func() bool { return len(first.Status().Members) == 3 })
+		c.AwaitVoters(3)
+		if !accepts(t, p, first) {
+			t.Error("it refuses tasks after it has rejoined")
+		}
+	})
+}
+
+func TestSurvivorOfALostClusterDoesNotStopANewServerForGood(t *testing.T) {
+	firstServer(t, new(false), func(t *testing.T, c *sim.Cluster) {
+		growAndLoseFirstDisk(t, c)
+		first, survivor, p := c.Members[0], c.Members[1], c.Program("producer")
+		c.Members[2].Wipe()
+		check := func(when string, want bool) {
+			t.Helper()
+			time.Sleep(15 * time.Second)
+			if got := accepts(t, p, first); got != want {
+				t.Fatalf("%s: accepts tasks: %t, want %t", when, got, want)
+			}
+		}
+		check("while the survivor dials", false)
+		survivor.Kill()
+		check("after the survivor was stopped", true)
+		survivor.Start()
+		check("after the survivor has returned", false)
+		first.Kill()
+		first.Start()
+		check("after a restart", true)
+	})
+}
+
+func TestStrangersDoNotStopANewServer(t *testing.T) {
+	firstServer(t, new(false), func(t *testing.T, c *sim.Cluster) {
+		first, p := c.Members[0], c.Program("stranger")
+		check := func(who, text string, every time.Duration) {
+			t.Helper()
+			for range 3 {
+				time.Sleep(every)
+				if dialRaft(t, p, first, text); !accepts(t, p, first) {
+					t.Fatalf("%s stopped the server", who)
+				}
+			}
+		}
+		check("a port check", "", time.Second)
+		check("a browser", "GET / HTTP/1.1\r\n\r\n", time.Second)
+		check("a server without a cluster", "ROWLOCK1\x00", time.Second)
+		check("an occasional dial from another cluster", foreignPreface, 10*time.Second)
+		c.Add().Start()
+		c.Add().Start()
+		c.AwaitVoters(3)
+		check("a stale member that dials a grown cluster", foreignPreface, time.Second)
+	})
+}
+
+func TestSecondClusterEndsOpenStreamsAndTakesNoMembers(t *testing.T) {
+	firstServer(t, new(false), func(t *testing.T, c *sim.Cluster) {
+		first, p := c.Members[0], c.Program("worker")
+		stream, err := rowlockv1.NewWorkerServiceClient(p.Conn()).Work(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream.Send(&rowlockv1.WorkRequest{Hello: &rowlockv1.Hello{
+			Worker: &rowlockv1.WorkerInfo{WorkerId: "w", Queues: []*rowlockv1.QueueWeight{{Queue: client.DefaultQueue}}},
+		}})
+		if _, err := stream.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		dialRaft(t, p, first, foreignPreface)
+		dialRaft(t, p, first, foreignPreface)
+		c.Add().Start()
+		for range 10 {
+			dialRaft(t, p, first, foreignPreface)
+			time.Sleep(time.Second)
+		}
+		stream.Send(&rowlockv1.WorkRequest{})
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "another cluster") {
+			t.Errorf("the stream ended with %v", err)
+		}
+		if n := len(first.Status().Members); n != 1 {
+			t.Errorf("the second cluster has %d members", n)
+		}
+	})
+}
