@@ -22,14 +22,14 @@ class Enqueuer(unittest.TestCase):
         own.write_text(admin.call("POST", "/v1/tokens", {"name": "web", "grants": [{"role": "enqueuer"}]})["secret"])
 
         with Client(server.address, token_file=str(own)) as client:
-            receipt = client.enqueue("x", unique_key="k")
+            receipt = client.enqueue("x", unique="k")
             self.assertEqual(admin.get(receipt.id).state, "pending")
-            duplicate = client.enqueue("x", unique_key="k", unique_mode="return")
+            duplicate = client.enqueue("x", unique="k", unique_mode="return")
             self.assertEqual((duplicate.id, duplicate.existing), ("", True))
             with self.assertRaises(ConflictError) as refusal:
-                client.enqueue("x", unique_key="k")
+                client.enqueue("x", unique="k")
             self.assertEqual(refusal.exception.existing_id, "")
             with self.assertRaises(DeniedError):
-                client.enqueue("x", unique_key="k", unique_mode="replace")
+                client.enqueue("x", unique="k", unique_mode="replace")
             with self.assertRaises(DeniedError):
                 receipt.result()

@@ -26,14 +26,14 @@ it("an enqueuer enqueues and sees no other task", async () => {
   execFileSync(binary, ["token", "create", "web", ...flags], { stdio: "pipe" });
   const client = server.client({ tokenFile: own });
   after(() => client.close());
-  const { id } = await client.enqueue(send, undefined, { uniqueKey: "k" });
+  const { id } = await client.enqueue(send, undefined, { unique: "k" });
   assert.equal((await admin.get(id)).state, "pending");
-  const duplicate = await client.enqueue(send, undefined, { uniqueKey: "k", uniqueMode: "return" });
+  const duplicate = await client.enqueue(send, undefined, { unique: "k", uniqueMode: "return" });
   assert.deepEqual([duplicate.id, duplicate.existing], ["", true]);
   await assert.rejects(
-    client.enqueue(send, undefined, { uniqueKey: "k" }),
+    client.enqueue(send, undefined, { unique: "k" }),
     (e) => RowlockError.is(e, "conflict") && e.existingId === undefined,
   );
-  await assert.rejects(client.enqueue(send, undefined, { uniqueKey: "k", uniqueMode: "replace" }), isDenied);
+  await assert.rejects(client.enqueue(send, undefined, { unique: "k", uniqueMode: "replace" }), isDenied);
   await assert.rejects(client.wait(id), isDenied);
 });
