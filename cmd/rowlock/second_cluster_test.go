@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/doctor"
 	"github.com/rowlock/rowlock/raftfsm/stream"
-	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // dialAsOtherCluster dials a Raft port without TLS as a member of another cluster, twice before it returns and then until the test ends.
@@ -44,10 +42,15 @@ func TestRestoreWhileAnotherClusterDials(t *testing.T) {
 	mustRun(t, s.API, "enqueue", "mail")
 	dialAsOtherCluster(t, s.Raft)
 	awaitFinding(t, s.API, "members of another cluster keep dialing it", "")
-	cluster.Eventually(t, "a refusal", func(context.Context) (bool, error) {
+	for end := time.Now().Add(waitTimeout); ; { // a stalled process may see a gap between the dials
 		code, _, stderr := run(t, s.API, "queue", "list", "--call-timeout", "1s")
-		return code == cli.ExitUnavailable && strings.Contains(stderr, "another cluster"), nil
-	})
+		if code == cli.ExitUnavailable && strings.Contains(stderr, "another cluster") {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("exit code %d, want a refusal: %s", code, stderr)
+		}
+	}
 	mustRun(t, s.API, "cluster", "status")
 	mustRun(t, s.API, "cluster", "members")
 	mustRun(t, s.API, "backup", "save", "--to", filepath.Join(dir, "saved.rowlock"))

@@ -35,7 +35,7 @@ func growAndLoseFirstDisk(t *testing.T, c *sim.Cluster) {
 	c.Add().Start()
 	c.AwaitVoters(3)
 	c.Members[0].Wipe()
-	time.Sleep(time.Minute) // the others' backoffs reach their maximum
+	time.Sleep(time.Minute) // fixed wait: in fake time, until the others' backoffs reach their maximum
 	c.Members[0].Start()
 }
 
