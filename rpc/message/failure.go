@@ -47,11 +47,12 @@ func importedFailure(out *ImportItem, t *pb.Task) (err error) {
 	if in == nil {
 		return nil
 	}
-	f, known := &task.FailedTask{Kind: in.GetKind(), Queue: in.GetQueue(), Error: in.GetError()}, false
+	reason, known := task.ParseReason(in.GetReason())
+	f := &task.FailedTask{Kind: in.GetKind(), Queue: in.GetQueue(), Reason: reason, Error: in.GetError()}
 	if f.ID, err = TaskID("failure.task_id", in.GetTaskId()); err != nil {
 		return err
 	}
-	switch f.Reason, known = task.ParseReason(in.GetReason()); {
+	switch {
 	case !known:
 		return fault.Invalid("failure.reason %q is unknown: failed, attempts_exhausted, expired, poison or dependency_failed", Clip(in.GetReason()))
 	case t.GetOnFailure() != nil:
