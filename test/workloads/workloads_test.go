@@ -31,23 +31,19 @@ func TestBrokenAndHealthyWorkloads(t *testing.T) {
 		defer stop()
 		member, app := c.Members[0], startWorkloads(ctx, t, c)
 		for minute, began := 0, time.Now(); minute <= *minutes; minute++ {
-			pass(time.Until(began.Add(time.Duration(minute) * time.Minute)))
+			time.Sleep(time.Until(began.Add(time.Duration(minute) * time.Minute))) // fixed wait: in fake time
 			series.add(t, minute, app.HTTP, member.URL+"/metrics")
 			if minute%doctorEvery == 0 {
 				checkDoctor(t, minute, examine(ctx, c, app))
 			}
 			if minute == restartAt {
-				pass(20 * time.Second)
+				time.Sleep(20 * time.Second) // fixed wait: in fake time
 				member.Kill()
 				member.Start()
 			}
 		}
 	})
 	t.Run("rules", func(t *testing.T) { checkRules(t, series) })
-}
-
-func pass(d time.Duration) {
-	time.Sleep(d) // fixed wait: the caller runs in fake time
 }
 
 // fewTimers makes an hour of fake time cheap.
@@ -67,13 +63,13 @@ func startWorkloads(ctx context.Context, t *testing.T, c *sim.Cluster) *sim.Prog
 			w.before(&queue{t: t, ctx: ctx, name: w.queue, app: earlier})
 		}
 	}
-	pass(time.Minute)
+	time.Sleep(time.Minute) // fixed wait: in fake time
 	earlier.Kill()
 	c.Members[0].Kill() // a day passes at no cost
-	pass(day)
+	time.Sleep(day)     // fixed wait: in fake time
 	c.Members[0].Start()
 	c.AwaitVoters(1)
-	pass(5 * time.Minute) // yesterday's sessions expire
+	time.Sleep(5 * time.Minute) // fixed wait: yesterday's sessions expire
 	app := c.Program("app")
 	for _, w := range workloads {
 		w.start(&queue{t: t, ctx: ctx, name: w.queue, app: app})
