@@ -169,7 +169,7 @@ func TestActionsApplyOnce(t *testing.T) {
 			});
 			day;
 		}`)
-		s.until(t, "the preview of that day", `document.querySelector("dialog li")?.innerText.includes(" `+strings.TrimLeft(day[8:], "0")+`, 08:00")`)
+		s.until(t, "the preview of that day", `/ `+strings.TrimLeft(day[8:], "0")+`, (\d{4}, )?08:00/.test(document.querySelector("dialog li")?.innerText)`)
 		s.confirm(t, "Enqueue 1 run")
 		s.closed(t)
 		s.expectAPI(t, "schedules/digest/history", `new Date(Date.parse(r.ticks[0].nominal_at) + 9 * 3600e3).toISOString()`, day+"T08:00:00.000Z")
