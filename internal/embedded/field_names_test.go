@@ -28,6 +28,7 @@ var notEmbedded = []string{
 	"internal/server/memory.go", // an embedded server does not tune the runtime
 	"raftfsm/leadership.go",     // --hold-timers
 	"raftfsm/members.go",        // an embedded server has no other members
+	"raftfsm/second_cluster.go", // nothing can dial an embedded server as a member
 	"rpc/founding/form.go",
 }
 

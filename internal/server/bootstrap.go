@@ -31,7 +31,7 @@ func (s *Server) form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 func (m *MembershipConfig) bootstrapsAloneMetric() prometheus.Collector {
 	gauge := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "rowlock_bootstraps_alone",
-		Help: "1 if the server has --bootstrap-expect 1 and no --join, and would therefore start a new cluster after losing its disk.",
+		Help: "1 if the server has `--bootstrap-expect 1` and no `--join`, and would therefore start a new cluster after losing its disk.",
 	})
 	if m.BootstrapExpect == 1 && len(m.Join) == 0 {
 		gauge.Set(1)
