@@ -16,13 +16,13 @@ import (
 const (
 	// foreignDialWindow is the longest interval between two dials that counts as repeated dialing, and how long the last one has effect.
 	foreignDialWindow = 5 * time.Second
-	// foreignDialLogInterval is how often the advice is repeated, because the warnings about each rejected connection would bury it.
+	// foreignDialLogInterval is how often the advice is repeated, so that it is seen among the warnings about rejected connections.
 	foreignDialLogInterval = 10 * time.Second
 )
 
 // foreignDials records the connections from members of other clusters.
 type foreignDials struct {
-	bootstrappedAlone atomic.Bool // this process did; set after raft has started
+	bootstrappedAlone atomic.Bool // by this process; set after raft has started
 	repeatedAt        atomic.Pointer[time.Time]
 
 	mu           sync.Mutex // guards the fields below

@@ -327,7 +327,7 @@ func (w *writer) stageCopy(c *task.TaskChange) error {
 }
 
 // copiedPayload returns the payload of the live task from, and its checksum as a payload of the task id. If the stored checksum is wrong,
-// so is the result: damage neither fails the commit nor passes as valid data.
+// so is the returned one: damage neither fails the commit nor passes as valid data.
 func (w *writer) copiedPayload(id, from task.ID) (payload []byte, crc uint32, err error) {
 	key, source := taskKey(id), taskKey(from)
 	payload, crc, err = w.storedPayload(from, source[:])

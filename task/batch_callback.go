@@ -291,7 +291,7 @@ func (m *Machine) resumeWaiters() {
 	}
 }
 
-// KeepCallback gives t, which repeats the finished task of, that task's CallbackOf and Callback, if the cluster's level allows it. The
+// KeepCallback copies CallbackOf and Callback from a finished task to t, which repeats it, if the cluster's level allows that. The
 // batch does not wait for t, and may already have been removed.
 func (t *NewTask) KeepCallback(of *Task, level uint32) {
 	if level >= levelCallbackCopies {

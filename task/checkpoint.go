@@ -20,7 +20,7 @@ type TaskChange struct {
 	Payload     []byte
 	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
 	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this new task. Payload is then nil. That
-	// task is also in the checkpoint, and the copy is of its payload before the checkpoint.
+	// task is also in the checkpoint, so the payload must be copied before the checkpoint changes it.
 	PayloadFrom ID
 }
 

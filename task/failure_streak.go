@@ -1,7 +1,7 @@
 package task
 
-// failureStreak holds a queue's failed attempts since its last success. A success is a completed task, or a task of the streak that has
-// got past its failure and suspends. It requires levelFailureStreaks.
+// failureStreak holds a queue's failed attempts since its last success. A success is a completed task, or a task of the streak that
+// recovers and then suspends. It requires levelFailureStreaks.
 //
 // Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
 // number, which invalidates all references at once.
@@ -69,7 +69,8 @@ func (m *Machine) extendStreak(r *record, c *cold) {
 	m.touchQueue(q)
 }
 
-// noteCompletion ends the streak of q, unless the task only reports a failure in q. Such a task would end the streak after every death.
+// noteCompletion ends the streak of q, unless the task is the failure task of a dead letter of q. Otherwise, every dead letter with a
+// failure handler would end the streak.
 func (m *Machine) noteCompletion(r *record, q *queue) {
 	if q.streak.failures == 0 {
 		return

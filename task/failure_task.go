@@ -7,7 +7,7 @@ import (
 )
 
 // A task with a FailureHandler creates a failure task in the transition that makes it a dead letter, so there is exactly one for each
-// death. From then on the two are independent.
+// such transition. From then on the two are independent.
 //
 // Apply cannot read a payload that has been evicted. The failure task then has no payload of its own until the next checkpoint, which
 // copies it within the state file; see TaskChange.PayloadFrom.
@@ -72,7 +72,7 @@ func (f *FailedTask) clone() *FailedTask {
 	}
 }
 
-// copied returns f for a task that is enqueued or imported. Such a task has been admitted to its queue, and waits for no other.
+// copied returns a copy of f without WaitingForQueue, for a task that is enqueued or imported and so is already in its queue.
 func (f *FailedTask) copied() *FailedTask {
 	if f = f.clone(); f != nil {
 		f.WaitingForQueue = ""
@@ -80,7 +80,7 @@ func (f *FailedTask) copied() *FailedTask {
 	return f
 }
 
-// awaitedQueue returns the queue in which a failure task waits for room, or "" for any other task.
+// awaitedQueue returns the handler's queue if a failure task is blocked until that queue has room, or "" otherwise.
 func (c *cold) awaitedQueue() string {
 	if c.failure == nil {
 		return ""

@@ -32,7 +32,7 @@ type QueueSettings struct {
 	MaxBytes uint64
 	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they stay here.
 	DeadLetterQueue string
-	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 keeps them for ever.
+	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 means no limit.
 	DeadLetterRetention Duration
 }
 

@@ -24,7 +24,7 @@ func (x *runningIndex) remove(tasks *slab, r *record) {
 	}
 }
 
-// QuietTasks describes the running tasks of a queue that show no sign of life. It is the zero value if there are none.
+// QuietTasks describes the running tasks of a queue that show no progress. It is the zero value if there are none.
 type QuietTasks struct {
 	ID    ID   // the task that started, reported progress or wrote to its journal last
 	Since Time // when it did

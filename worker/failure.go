@@ -9,7 +9,8 @@ import (
 )
 
 // HandleFailure registers the failure handler that tasks with the arguments A name in client.OnFinalFailure. The handler receives the
-// arguments of the dead letter, and t.Failure has its ID, reason and error. The failure of any other kind fails permanently.
+// arguments of the dead letter, and t.Failure has its ID, reason and error. If the dead letter has another kind, the failure task fails
+// permanently.
 func HandleFailure[A client.Args](w *Worker, kind string, handler func(ctx context.Context, t *Task[A]) error) {
 	var a A
 	typed := Typed(handler)

@@ -27,7 +27,7 @@ import (
 // them.
 //
 // Another program may rotate the file at any time, also while the server is stopped. Each Write first checks that Path is still the open
-// file, which is earlier than a signal could arrive. A hidden file beside it, the bookmark, says where an empty file continues.
+// file, so no signal is needed. A hidden file beside it, the bookmark, holds the last record written, after which an empty file continues.
 type File struct {
 	Path string
 	Size int64 // the size in bytes at which the file is rotated to PATH.1, PATH.1 to PATH.2, and so on

@@ -16,7 +16,7 @@ func (c *Config) hasCredentials() bool {
 
 func (c *Config) requiresCertificates() bool { return c.Security != nil && c.Security.Clients }
 
-// checkAuthRequired must precede every listener.
+// checkAuthRequired returns ErrAuthRequired if the server must not start. It must be called before any listener is opened.
 func (c *Config) checkAuthRequired() error {
 	if !c.Reachable || c.Insecure || c.hasCredentials() {
 		return nil

@@ -20,7 +20,7 @@ type QueueSymptoms struct {
 	// FailingSince is the first of minFailures or more failures since the last success. It is valid only if KnowsFailures is set.
 	FailingSince  task.Time
 	KnowsFailures bool
-	// HungSince is the last sign of life of any running task, if that is more than usualWait ago.
+	// HungSince is when any running task last started or showed progress, if that is more than usualWait ago.
 	HungSince task.Time
 	// Warns is set if either has lasted long enough for a warning.
 	Warns bool

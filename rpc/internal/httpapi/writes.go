@@ -30,7 +30,7 @@ type writeDecoder struct {
 	http      *http.Request
 	parameter string
 	request   protoreflect.Message
-	ignored   func(name string) // is told each name that is ignored
+	ignored   func(name string) // called for each name that is ignored
 
 	query url.Values    // the parameters of the query and of a form that are not ignored
 	zeros map[slot]bool // the fields that the body sets to their default, which a message cannot tell from unset fields

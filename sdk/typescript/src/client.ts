@@ -791,7 +791,7 @@ async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promi
   return t as TaskInfo<Result>;
 }
 
-/** Throws if a reschedule would run its task now only because the time that the caller meant is missing. */
+/** Throws if a reschedule's argument has no time or priority and is not `{}`, because it would run the task now. */
 function requireTimeOrPriority(to: unknown): void {
   if (isRecord(to)) {
     const given = Object.keys(NEW_SCHEDULE).filter((name) => name in to);

@@ -15,9 +15,9 @@ export interface FailureHandler<Input, Payload> extends HandledTask<Input, Paylo
 
 /** The settings of a failure handler. Its attempts, timeout and backoff are the defaults of its queue. */
 export interface FailureConfig<Input, Payload> {
-  /** Default: the queue in which the original has failed. */
+  /** Default: the queue in which the dead letter failed. */
   queue?: string | undefined;
-  /** Validates the original's payload. */
+  /** Validates the dead letter's payload. */
   payload?: StandardSchema<Input, Payload> | undefined;
 }
 
@@ -48,7 +48,7 @@ export function failureHandler(kind: string, first: unknown, second?: unknown): 
   return Object.assign(type, { queue, handlesFailures: true });
 }
 
-/** Adds the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do. */
+/** Adds the failure handlers of these tasks that have no queue of their own, and so run in the tasks' queues. */
 export function withFailureHandlers(tasks: readonly AnyHandledTask[]): AnyHandledTask[] {
   const all = [...tasks];
   for (const t of tasks) {

@@ -19,7 +19,7 @@ func (j *Journal) IsLastAttempt(t *pb.LeasedTask) bool {
 	if left := cmp.Or(j.attemptsLeft.Load(), t.GetAttemptsLeft()); left > 0 {
 		return left == 1
 	}
-	// Below feature level 10 the servers do not say, so this is an estimate.
+	// Below feature level 10 the servers do not send the count, so this is an estimate.
 	attempt, limit := t.GetAttempt(), t.GetMaxAttempts()
 	if j.Restarted() {
 		attempt = 1
