@@ -51,6 +51,7 @@ SELECTION = {
     "unknown": [
         case(NotFoundError, "delete", queue="unknown"),
         case(InvalidError, "delete", queue="q", status="failed"),
+        case(InvalidError, "delete", queue="q", filter=None),
         case(InvalidError, "delete", queue="q", states="failed"),
         case(InvalidError, "delete", queue="q", dry_run=True),
         case(InvalidError, "delete", queue="q", all_queues=True),

@@ -8,7 +8,7 @@ import { performance } from "./clock.js";
 import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
 import { type ApiError, RowlockError } from "./errors.js";
 import { type ApiTask, type State, type TaskInfo, taskInfo } from "./info.js";
-import { CALL_OPTIONS, checkRequest, destructiveCheck, optionCheck } from "./unknown-options.js";
+import { CALL_OPTIONS, checkRequest, optionCheck, strictCheck } from "./unknown-options.js";
 
 /** The change that a bulk operation applies to each task. */
 export type Action = "cancel" | "retry" | "delete";
@@ -82,14 +82,14 @@ interface CountAnswer {
 }
 
 const CRITERIA = { queue: true, allQueues: true, kind: true, states: true, where: true } as const;
-const checkSelection = destructiveCheck<Selection>("a selection", CRITERIA, { state: "use states" });
-const checkStart = destructiveCheck<OperationOptions>(
+const checkSelection = strictCheck<Selection>("a selection", CRITERIA, { state: "use states" });
+const checkStart = strictCheck<OperationOptions>(
   "operations.start",
   { ...CALL_OPTIONS, name: true, rate: true, canary: true },
   { dryRun: "use operations.count" },
 );
-const checkCanary = destructiveCheck<Canary>("a canary", { wait: true, maxFailedPercent: true });
-const checkCount = destructiveCheck("operations.count", { signal: true });
+const checkCanary = strictCheck<Canary>("a canary", { wait: true, maxFailedPercent: true });
+const checkCount = strictCheck("operations.count", { signal: true });
 const checkGet = optionCheck("operations.get", { signal: true });
 const checkWait = optionCheck("operations.wait", { signal: true, timeout: true });
 

@@ -28,10 +28,21 @@ export function optionCheck<T>(
 }
 
 /**
- * Returns the check for a call that deletes, purges, prunes, backfills or starts a bulk operation. Such a call would do more than was
- * asked if it ignored a filter or a dry run, so the check throws for every unknown option that has a value.
+ * Returns the check for a call that deletes, purges, prunes or backfills. Such a call would do more than was asked if it ignored a
+ * filter or a dry run, so the check throws for every unknown option that has a value.
  */
 export function destructiveCheck<T>(
+  what: string,
+  known: Record<keyof T, true>,
+  advice: Record<string, string> = {},
+): (options: unknown) => void {
+  const check = strictCheck<T>(what, known, advice);
+  const hasValue = ([, value]: [string, unknown]) => value !== undefined && value !== null;
+  return (options) => check(isRecord(options) ? Object.fromEntries(Object.entries(options).filter(hasValue)) : options);
+}
+
+/** Like `destructiveCheck`, but it also throws for an unknown option without a value, which may be a misspelled filter. */
+export function strictCheck<T>(
   what: string,
   known: Record<keyof T, true>,
   advice: Record<string, string> = {},
@@ -39,8 +50,8 @@ export function destructiveCheck<T>(
   return (options) => {
     if (options === undefined || options === null) return;
     if (!isRecord(options)) throw new RowlockError("invalid", `${what} takes an object, not ${inspect(options)}`);
-    for (const [name, value] of Object.entries(options)) {
-      if (value === undefined || value === null || Object.hasOwn(known, name)) continue;
+    for (const name of Object.keys(options)) {
+      if (Object.hasOwn(known, name)) continue;
       const remedy = Object.hasOwn(advice, name) ? advice[name] : choices(known);
       throw new RowlockError(
         "invalid",

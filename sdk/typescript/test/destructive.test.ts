@@ -74,6 +74,10 @@ const bySelection: Cases = {
     ["invalid", "delete", { queue: null }],
     ["invalid", "delete", { queue: undefined, allQueues: true }],
     ["invalid", "delete", { allQueues: false }],
+    ["invalid", "delete", { queue: "q", filter: undefined }],
+    ["invalid", "delete", { queue: "q", filter: null }],
+    ["invalid", "delete", { queue: "q" }, { where: undefined }],
+    ["invalid", "retry", { queue: "q" }, { canary: { maxFailed: undefined } }],
     ...each([undefined, null]),
   ],
 };
