@@ -23,7 +23,7 @@ class Changes:
         """Yield the bodies to send, each with its own request ID. An empty list of IDs yields none."""
         ids = self._body.get("ids")
         if any(isinstance(task_id, (list, tuple, set)) for task_id in ids or ()):
-            raise errors.InvalidError("pass each task ID as its own argument, as in retry(*ids)")
+            raise errors.InvalidError("pass each task ID as its own argument: write *ids instead of ids")
         parts: list[Message] = [{}] if ids is None else [{"ids": ids[i : i + MAX_IDS]} for i in range(0, len(ids), MAX_IDS)]
         for part in parts:
             yield self._body | part | {"request_id": uuid.uuid4().hex}

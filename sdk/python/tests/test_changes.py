@@ -20,6 +20,7 @@ class Changes(CommandTest):
 
     def test_a_list_in_place_of_an_id_is_explained(self):
         self.assertRaisesRegex(rowlock.InvalidError, "its own argument", self.client.retry, self.scheduled(2))
+        self.assertRaisesRegex(rowlock.InvalidError, r"write \*ids instead", self.client.move, "slow", self.scheduled(2))
 
     def test_a_watch_takes_an_empty_list_for_no_filter(self):
         with self.client.watch(ids=[], queue=self.queue) as events:
