@@ -118,7 +118,7 @@ func backfillTicks(v *task.Schedule, req *pb.BackfillScheduleRequest, now task.T
 	}
 	switch {
 	case to > now:
-		return nil, fault.Invalid("to is in the future: a backfill covers past ticks only")
+		return nil, fault.Invalid("to is in the future: omit it, and the backfill covers the ticks until now")
 	case to < from:
 		return nil, fault.Invalid("to is before from")
 	}

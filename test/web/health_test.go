@@ -252,7 +252,8 @@ func TestRetryFailedRun(t *testing.T) {
 
 	s.visit(t, "#/schedules")
 	s.click(t, "Trigger now: hidden")
-	s.see(t, "A trigger does not repeat the failed run of")
+	s.see(t, "A trigger does not retry the failed run of")
+	s.see(t, "If no other run does its work")
 	runs("hidden", "succeeded,failed")
 	s.visit(t, "#/schedules/hidden")
 	s.until(t, "Retry in the history", `((b) => b && (b.click(), true))(document.querySelector("tbody button[aria-label^=Retry]"))`)

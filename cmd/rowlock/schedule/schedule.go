@@ -200,8 +200,9 @@ func triggerCommand(p *cli.Program) *cobra.Command {
 		Short: "Run a schedule now, even if paused, subject to its overlap policy",
 		Long: `Run a schedule now, even if paused, subject to its overlap policy.
 
-The new run has the current time as its nominal time, so it does not repeat a failed run. The command names
-the recent runs that still have dead letters, and says how to retry them.`,
+The new run has the current time as its nominal time, and does not retry a failed run. The command names
+the recent runs that still have dead letters. Retry one only if no other run does its work, as a backfill or a
+trigger with the same {{nominal_date}} may.`,
 		Example: "  rowlock schedule trigger nightly",
 		Args:    cli.Args(1, 1),
 	}
@@ -236,7 +237,7 @@ the recent runs that still have dead letters, and says how to retry them.`,
 	return cmd
 }
 
-// describeFailedRun names a run that a trigger leaves undone, and the command that retries it.
+// describeFailedRun names a run that has a dead letter, and the command that retries it. Only the user knows whether its work was redone.
 func describeFailedRun(run *rowlockv1.FailedRun) string {
 	dead := run.GetTaskId()
 	switch {
@@ -245,7 +246,7 @@ func describeFailedRun(run *rowlockv1.FailedRun) string {
 	case run.GetBatchId() != "":
 		dead = fmt.Sprintf("--where 'batch_id == %q'", run.GetBatchId())
 	}
-	return fmt.Sprintf("The run of %s failed, and a trigger does not repeat it. To retry it: rowlock dlq retry %s",
+	return fmt.Sprintf("The run of %s failed, and a trigger does not retry it. If no other run does its work, retry it: rowlock dlq retry %s",
 		run.GetNominalAt().AsTime().Format(time.RFC3339), dead)
 }
 

@@ -32,7 +32,8 @@ export function TriggerButton({ of: schedule, small = false }: { of: Schedule; s
     const failed = response.failed_runs?.at(-1); // an earlier version omits the field
     if (failed?.nominal_at) {
       const time = dayTime(failed.nominal_at, zoneOf(schedule));
-      note(`A trigger does not repeat the failed run of ${time} (task ${failed.task_id}). Retry it from the schedule's history.`, true);
+      const advice = "If no other run does its work, retry it from the schedule's history.";
+      note(`A trigger does not retry the failed run of ${time} (task ${failed.task_id}). ${advice}`, true);
     }
     const to = targetOf(response);
     if (to && !small) go(href(to));
