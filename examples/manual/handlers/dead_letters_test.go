@@ -30,7 +30,11 @@ func TestPermanentFailureCanBeListedAndRetried(t *testing.T) {
 
 func retryDeadLetters(ctx context.Context, c *client.Client) error {
 	// #region retry
-	query := client.Query{Queue: "mail", States: []client.State{client.DeadLetter}}
+	queue, err := c.Queues().Get(ctx, "mail") // with an empty name, List would cover all queues
+	if err != nil {
+		return err
+	}
+	query := client.Query{Queue: queue.Name, States: []client.State{client.DeadLetter}}
 	for task, err := range c.List(ctx, query) {
 		if err != nil {
 			return err

@@ -31,19 +31,25 @@ func TestOperationCancelsByLabel(t *testing.T) {
 	}
 }
 
-func moveQueue(ctx context.Context, c *client.Client) ([]client.Change, error) {
-	// #region move
+// #region move
+
+func moveAll(ctx context.Context, c *client.Client, from, to string) ([]client.Change, error) {
+	queue, err := c.Queues().Get(ctx, from)
+	if err != nil {
+		return nil, err
+	}
 	var ids []string
 	states := []client.State{client.Scheduled, client.Blocked, client.Pending, client.DeadLetter}
-	for task, err := range c.List(ctx, client.Query{Queue: "mail", States: states}) {
+	for task, err := range c.List(ctx, client.Query{Queue: queue.Name, States: states}) {
 		if err != nil {
 			return nil, err
 		}
 		ids = append(ids, task.ID)
 	}
-	return c.Move(ctx, "slow", ids...)
-	// #endregion
+	return c.Move(ctx, to, ids...)
 }
+
+// #endregion
 
 func TestMoveTheTasksOfAQueue(t *testing.T) {
 	t.Parallel()
@@ -54,7 +60,10 @@ func TestMoveTheTasksOfAQueue(t *testing.T) {
 		fixture.Check(t, err)
 		want[receipt.ID] = to
 	}
-	_, err := moveQueue(ctx, c)
+	if _, err := moveAll(ctx, c, "", "slow"); err == nil {
+		t.Error("got no error for an empty name")
+	}
+	_, err := moveAll(ctx, c, "mail", "slow")
 	fixture.Check(t, err)
 	for id, queue := range want {
 		task, err := c.Get(ctx, id)

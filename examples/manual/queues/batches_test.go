@@ -57,6 +57,9 @@ func TestCallbackReadsResults(t *testing.T) {
 			}
 			loaded = append(loaded, task.Result)
 		}
+		if uint64(len(loaded)) != batch.Completed {
+			return worker.Permanent(fmt.Errorf("found %d of %d results", len(loaded), batch.Completed))
+		}
 		// #endregion
 		results <- fmt.Sprintf("%s %s", t.CallbackOf, loaded)
 		return nil
@@ -71,4 +74,16 @@ func TestCallbackReadsResults(t *testing.T) {
 	_, err = c.Retry(ctx, batch.OnSuccess.TaskID)
 	fixture.Check(t, err)
 	fixture.Equal(t, "batch and results of the copy", <-results, batch.ID+" [100 100]")
+
+	for task, err := range c.List(ctx, client.Query{BatchID: batch.ID, States: []client.State{client.Completed}}) {
+		fixture.Check(t, err)
+		_, err = c.Delete(ctx, task.ID)
+		fixture.Check(t, err)
+		break
+	}
+	copies, err := c.Retry(ctx, batch.OnSuccess.TaskID)
+	fixture.Check(t, err)
+	ended, err := c.Wait(ctx, copies[0].NewID)
+	fixture.Check(t, err)
+	fixture.Equal(t, "state of a copy that lacks a result", ended.State, client.DeadLetter)
 }

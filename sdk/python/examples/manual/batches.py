@@ -1,6 +1,6 @@
 """A callback that adds up the results of a batch."""
 
-from rowlock import NewBatch, current_task, default_client, task
+from rowlock import NewBatch, Permanent, current_task, default_client, task
 
 
 # region batch
@@ -14,7 +14,10 @@ def summarize() -> int:
     # region results
     batch = default_client().batches.get(current_task().callback_of)
     tasks = default_client().list(batch_id=batch.id, states="completed")
-    return sum(t.decode_result() for t in tasks)
+    rows: list[int] = [t.decode_result() for t in tasks]
+    if len(rows) != batch.completed:
+        raise Permanent(f"found {len(rows)} of {batch.completed} results")
+    return sum(rows)
     # endregion
 
 
@@ -34,3 +37,8 @@ if __name__ == "__main__":
     [copy] = default_client().retry(callback.task_id)
     assert default_client().result(copy.new_id) == 200
     assert summarize.options(max_attempts=1).enqueue().wait().state == "dead_letter"
+
+    # It also fails if a result is gone.
+    default_client().delete(next(default_client().list(batch_id=batch.id, states="completed")).id)
+    [copy] = default_client().retry(callback.task_id)
+    assert "found 1 of 2 results" in str(default_client().wait(copy.new_id).errors)

@@ -14,7 +14,8 @@ Worker([send_email], max_tasks=1).run()
 assert receipt.state() == "dead_letter"
 # region retry
 client = default_client()
-for dead in client.list(queue="mail", states="dead_letter"):
+queue = client.queues.get("mail")  # with an empty name, list would cover all queues
+for dead in client.list(queue=queue.name, states="dead_letter"):
     print(dead.id, dead.reason, dead.errors)
     client.retry(dead.id)
 # endregion

@@ -1,6 +1,11 @@
 """The examples of docs/guides/operations.md."""
 
-from rowlock import Client
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from rowlock import Client, RowlockError
+from rowlock.records import TaskChange
 
 selected = Client().enqueue("send", queue="mail", labels={"campaign": "spring"})
 other = Client().enqueue("send", queue="mail")
@@ -17,10 +22,21 @@ operation = operations.wait(operation.id)
 assert (operation.state, operation.changed) == ("done", 1)
 assert (selected.state(), other.state()) == ("cancelled", "pending")
 
+
 # region move
-client = Client()
-tasks = client.list(queue="mail", states=["scheduled", "blocked", "pending", "dead_letter"])
-refused = [change for change in client.move("slow", *[t.id for t in tasks]) if change.error]
+def move_all(client: Client, source: str, target: str) -> Sequence[TaskChange]:
+    queue = client.queues.get(source)
+    tasks = client.list(queue=queue.name, states=["scheduled", "blocked", "pending", "dead_letter"])
+    return client.move(target, *[t.id for t in tasks])
+
+
 # endregion
 
+client = Client()
+missing: Any
+for missing in ("", None):
+    with suppress(RowlockError, TypeError):
+        move_all(client, missing, "slow")
+        raise AssertionError(f"the name {missing!r} was accepted")
+refused = [change for change in move_all(client, "mail", "slow") if change.error]
 assert (refused, client.get(other.id).queue, client.get(bystander.id).queue) == ([], "slow", "sms")

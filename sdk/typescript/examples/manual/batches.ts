@@ -14,12 +14,13 @@ await client.batches.close(batch.id);
 // #region results
 const summarizer = handle(summarize, async (_, t) => {
   if (!t.callbackOf) throw new Permanent("this task is not the callback of a batch");
-  const { id } = await client.batches.get(t.callbackOf);
-  let rows = 0;
+  const { id, completed } = await client.batches.get(t.callbackOf);
+  const rows = [];
   for await (const { result } of client.list({ batchId: id, states: ["completed"] })) {
-    rows += Number(result);
+    rows.push(Number(result));
   }
-  return rows;
+  if (rows.length !== completed) throw new Permanent(`found ${rows.length} of ${completed} results`);
+  return rows.reduce((sum, n) => sum + n, 0);
 });
 // #endregion
 await client.work([load, summarizer], { maxTasks: 3 });
@@ -34,3 +35,10 @@ const stray = await client.enqueue(summarize);
 await client.work(summarizer, { maxTasks: 2 });
 assert.equal(await client.result(copy?.newId ?? ""), 200);
 await assert.rejects(client.result(stray), /not the callback of a batch/);
+
+// It also fails if a result is gone.
+const { value: member } = await client.list({ batchId: batch.id, states: ["completed"] }).next();
+await client.delete(member?.id ?? "");
+const [incomplete] = await client.retry(onSuccess?.taskId ?? "");
+await client.work(summarizer, { maxTasks: 1 });
+await assert.rejects(client.result(incomplete?.newId ?? ""), /found 1 of 2 results/);

@@ -12,7 +12,8 @@ const receipt = await client.enqueue(sendEmail);
 await client.work(sendEmail, { maxTasks: 1 });
 assert.equal((await client.get(receipt)).state, "dead_letter");
 // #region retry
-for await (const dead of client.list({ queue: "mail", states: ["dead_letter"] })) {
+const queue = await client.queues.get("mail"); // with an empty name, list would cover all queues
+for await (const dead of client.list({ queue: queue.name, states: ["dead_letter"] })) {
   console.log(dead.id, dead.reason, dead.errors);
   await client.retry(dead.id);
 }

@@ -18,10 +18,15 @@ assert.deepEqual([state, changed, failed], ["done", 1, 0]);
 assert.deepEqual([await selected.state(), await other.state()], ["cancelled", "pending"]);
 
 // #region move
-const ids = [];
-const states = ["scheduled", "blocked", "pending", "dead_letter"] as const;
-for await (const t of client.list({ queue: "mail", states, omitPayload: true })) ids.push(t.id);
-const refused = (await client.move("slow", ids)).filter((change) => change.error);
+async function moveAll(from: string, to: string) {
+  const { name: queue } = await client.queues.get(from);
+  const ids = [];
+  const states = ["scheduled", "blocked", "pending", "dead_letter"] as const;
+  for await (const t of client.list({ queue, states, omitPayload: true })) ids.push(t.id);
+  return client.move(to, ids);
+}
 // #endregion
 
+for (const missing of ["", undefined, null]) await assert.rejects(moveAll(missing as string, "slow"));
+const refused = (await moveAll("mail", "slow")).filter((change) => change.error);
 assert.deepEqual([refused, (await client.get(other)).queue, (await client.get(bystander)).queue], [[], "slow", "sms"]);
