@@ -220,8 +220,8 @@ func newQueueDescs() queueDescs {
 			"Held tasks and paused queues count as 0. Leader only."),
 		failing: desc("rowlock_queue_failing_seconds", "Time since the first of three or more failed attempts without a success, or 0. "+
 			"Absent below feature level 10. Leader only."),
-		hung: desc("rowlock_queue_hung_seconds", "Time since any running task started, reported progress or recorded a step. It is 0 for the "+
-			"first minute, if no task is due, or if a running task has a timeout. Leader only."),
+		hung: desc("rowlock_queue_hung_seconds", "Time since a running task last started, reported progress or recorded a step. It is 0 "+
+			"if that is under a minute, if no task is due, or if a running task has a timeout. Leader only."),
 		verdict: desc("rowlock_queue_verdict", "1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
 			"verdict", "code"),
 		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),

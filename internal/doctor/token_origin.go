@@ -19,7 +19,7 @@ func (d *Doctor) checkTokenOrigin(t *rowlockv1.Token) {
 	}
 	revoke := "unless you created it: rowlock token revoke " + name
 	if t.GetSubject()+t.GetGroup() != "" && suspect(t.GetCreatedBy(), t.GetExpiresAt()) {
-		d.add(Warning, "token", name, revoke+"; otherwise revoke it and create it again with an admin token",
+		d.add(Warning, "token", name, "rowlock token revoke "+name+"; if you created it, create it again with an admin token",
 			"its OIDC grant was created without authentication")
 	}
 	for _, s := range t.GetSecrets() {

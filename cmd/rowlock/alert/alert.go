@@ -50,7 +50,7 @@ func putCommand(p *cli.Program) *cobra.Command {
 The URL is treated as a secret and is never displayed. Backups include it, so consider encrypting them.
 
 The webhook receives JSON with the fields id, alert, status (firing, resolved or test), causes and text.
-The field resolved lists the causes that have ended, or that have an acknowledgement.
+The field resolved lists the causes that have ended, or that were acknowledged.
 The status is firing as long as any other remains.
 A notification is retried with the same id unless the response is 2xx. Redirects are not followed. The other
 values of --format are:

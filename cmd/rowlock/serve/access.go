@@ -40,7 +40,7 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.insecure, "insecure", false,
-		"allow a new, restored or formerly secured cluster on non-loopback addresses without TLS or authentication")
+		"allow a new, restored or previously authenticated cluster on non-loopback addresses without TLS or authentication")
 	cli.Settings(flags, "insecure")
 }
 

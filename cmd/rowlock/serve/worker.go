@@ -234,7 +234,7 @@ type workerFlags struct {
 
 func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.kinds, "kinds", nil, "run only these task kinds")
-	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil, "run the failure tasks of these kinds, and no other tasks except --kinds")
+	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil, "kinds of failure tasks to run; other tasks run only if --kinds names them")
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")

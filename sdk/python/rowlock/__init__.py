@@ -52,7 +52,7 @@ from rowlock.errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
-from rowlock.failure_handlers import FailureTask, failure_handler
+from rowlock.failure_handlers import FailureFunction, failure_handler
 from rowlock.hooks import after_enqueue, around_task, before_enqueue
 from rowlock.operations import Canary
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
@@ -97,8 +97,8 @@ __all__ = [
     "DrainingError",
     "Event",
     "Failure",
+    "FailureFunction",
     "FailureHandler",
-    "FailureTask",
     "Graph",
     "GraphReceipt",
     "InvalidError",

@@ -19,7 +19,7 @@ from rowlock._http import Message
 from rowlock._interrupt import Handler, Interrupted, Target, signal_allowed
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, lent_loop
-from rowlock.failure_handlers import FailureTask
+from rowlock.failure_handlers import FailureFunction
 from rowlock.keyring import UnreadableError
 from rowlock.outcome import Middleware, Outcome
 from rowlock.running import Parent, with_result
@@ -94,7 +94,7 @@ class Attempt(Handler):
                 running.check()
             if running.payload:
                 # Only a declared failure handler may open another kind's ciphertext.
-                source = running.failure if running.failure and isinstance(task, FailureTask) else running
+                source = running.failure if running.failure and isinstance(task, FailureFunction) else running
                 running.payload = decrypt(f"payload:{source.kind}", running.payload)
             _trace.decode_baggage(running, self.store.codec)
             running.parents = [self._read_parent(p) for p in running.parents]

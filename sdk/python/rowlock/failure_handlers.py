@@ -12,12 +12,12 @@ from rowlock.errors import InvalidError, Permanent
 from rowlock.running import current_task
 from rowlock.tasks import RetryOn, Task, define
 
-__all__ = ["FailureTask", "failure_handler"]
+__all__ = ["FailureFunction", "failure_handler"]
 
 _BY_NAME = inspect.Signature([inspect.Parameter("arguments", inspect.Parameter.VAR_KEYWORD)])
 
 
-class FailureTask(Task[..., Any, Any]):
+class FailureFunction(Task[..., Any, Any]):
     """A function that `@failure_handler` has declared. Only the servers enqueue its tasks."""
 
     def __init__(
@@ -26,13 +26,13 @@ class FailureTask(Task[..., Any, Any]):
     ) -> None:  # fmt: skip
         super().__init__(fn, kind, retry_on=retry_on, qualified=qualified, aliases=aliases, supplied=supplied)
         self.queue = queue
-        """The queue of its tasks, or "" for the one in which the original has failed."""
+        """The queue of its tasks, or "" for the one in which the task failed."""
         if queue:
             self.default_options["queue"] = queue
         skipped = (supplied,) if isinstance(supplied, str) else tuple(supplied)
         own = [p for p in hints.signature_of(fn).parameters.values() if p.name not in skipped]
         if not own or own[0].kind not in (own[0].POSITIONAL_OR_KEYWORD, own[0].KEYWORD_ONLY):
-            raise InvalidError(f"the first parameter of the failure handler {self.kind} must be an ordinary one, for the Failure")
+            raise InvalidError(f"the first parameter of the failure handler {self.kind} must be named: it receives the Failure")
         self._parameter, self._reads_payload = own[0].name, len(own) > 1
         self._signature = Signature(fn, self.kind, (*skipped, self._parameter), ignores_unknown=True)
 
@@ -41,38 +41,38 @@ class FailureTask(Task[..., Any, Any]):
         raise InvalidError(f"cannot enqueue the failure handler {self.kind}: name it in the option on_failure of a task")
 
     def arguments(self, payload: bytes) -> inspect.BoundArguments:
-        """Return the running task's `Failure`, and those of the original's arguments that the function takes."""
+        """Return the running task's `Failure`, and those of the dead letter's arguments that the function takes."""
         if (failure := current_task().failure) is None:
-            raise Permanent(f"{self.kind} is a failure handler, but no failure has created this task")
+            raise Permanent(f"{self.kind} is a failure handler, but this task reports no failure")
         decoded = super().arguments(payload).kwargs if self._reads_payload else {}
         return _BY_NAME.bind(**decoded | {self._parameter: failure})
 
 
 @overload
-def failure_handler(fn: Callable[..., Any], /) -> FailureTask: ...
+def failure_handler(fn: Callable[..., Any], /) -> FailureFunction: ...
 @overload
 def failure_handler(
     *, kind: str = "", queue: str = "", retry_on: RetryOn | None = None,
     qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),
-) -> Callable[[Callable[..., Any]], FailureTask]: ...  # fmt: skip
+) -> Callable[[Callable[..., Any]], FailureFunction]: ...  # fmt: skip
 
 
 def failure_handler(fn: Any = None, /, **settings: Any) -> Any:
     """Turn a sync or async function into a failure handler, for `@task(on_failure=…)`.
 
-    Its first parameter gets a `Failure`. The others get the original's arguments of the same names, and it may omit any of them.
-    `queue` defaults to the queue in which the original has failed. The other settings are those of `@task`. Attempts, timeout and
+    Its first parameter gets a `Failure`. The others get the dead letter's arguments of the same names, and any may be omitted.
+    `queue` defaults to the queue in which the task failed. The other settings are those of `@task`. Attempts, timeout and
     backoff are the defaults of its queue.
     """
 
-    def make(fn: Any) -> FailureTask:
-        define(made := FailureTask(fn, **settings))
+    def make(fn: Any) -> FailureFunction:
+        define(made := FailureFunction(fn, **settings))
         return made
 
     return make if fn is None else make(fn)
 
 
-def named_by(tasks: Iterable[Task[..., Any, Any]]) -> list[FailureTask]:
+def named_by(tasks: Iterable[Task[..., Any, Any]]) -> list[FailureFunction]:
     """Return the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do."""
     named = (t.default_options.get("on_failure") for t in tasks)
-    return [handler for handler in named if isinstance(handler, FailureTask) and not handler.queue]
+    return [handler for handler in named if isinstance(handler, FailureFunction) and not handler.queue]

@@ -19,7 +19,7 @@ from rowlock._runner import Application, Hook, Hosting
 from rowlock._signals import StopSignals
 from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
-from rowlock.failure_handlers import FailureTask, named_by
+from rowlock.failure_handlers import FailureFunction, named_by
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware
 from rowlock.tasks import Task, defined
@@ -171,7 +171,7 @@ class Worker:
     def _weights(self) -> dict[str, int]:
         if self.queues is not None:
             return self.queues
-        placed = [t for t in self.handlers.values() if not isinstance(t, FailureTask) or t.queue] or self.handlers.values()
+        placed = [t for t in self.handlers.values() if not isinstance(t, FailureFunction) or t.queue] or self.handlers.values()
         return dict.fromkeys(sorted({t.default_options.get("queue", "default") for t in placed}), 1)
 
     def _settings(self) -> Settings:
@@ -183,7 +183,7 @@ class Worker:
         for setting in ("stop_timeout", "cleanup_timeout", "max_stuck", "max_tasks"):
             if not (getattr(self, setting) or 0) >= 0:
                 raise errors.InvalidError(f"{setting} must be 0 or more, not {getattr(self, setting)}")
-        if len(self.handlers) > MAX_KINDS and any(isinstance(t, FailureTask) for t in self.handlers.values()):
+        if len(self.handlers) > MAX_KINDS and any(isinstance(t, FailureFunction) for t in self.handlers.values()):
             raise errors.InvalidError(f"a worker with a failure handler may have at most {MAX_KINDS} kinds: split it in two")
         info = {
             "worker_id": self.name,

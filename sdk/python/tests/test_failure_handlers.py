@@ -165,7 +165,7 @@ class FailureHandlers(unittest.TestCase):
         for payload, handler in [(b"\xff", any_kind), ({"a": 1}, all_arguments), (card, model), ({"card": card, "a": 1}, model)]:
             self.assertEqual(testing.run(NewTask("pay", payload), handler, failure=failure).state, "completed")
         self.assertEqual(got, [("pay", b"\xff"), {"a": 1}, Card(DAY), Card(DAY)])
-        self.assertIn("no failure has created", testing.run(NewTask("any_kind"), any_kind).error)
+        self.assertIn("reports no failure", testing.run(NewTask("any_kind"), any_kind).error)
 
     def test_a_worker_runs_the_handlers_that_share_its_queues(self) -> None:
         elsewhere = failure_handler(kind="elsewhere", queue="ops")(lambda failure: None)

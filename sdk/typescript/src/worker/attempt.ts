@@ -33,7 +33,7 @@ export async function attempt(
 ): Promise<Settled> {
   try {
     if (type.handlesFailures && !task.failure)
-      throw new Permanent(`${type.kind} is a failure handler, but no failure has created this task`);
+      throw new Permanent(`${type.kind} is a failure handler, but this task reports no failure`);
     let payload = decodePayload({ bytes: task.bytes, hints: hintsOf(task) });
     if (type.payload) {
       payload = await validateDecoded(type.payload, payload, "the payload", task.bytes).catch((e) => {

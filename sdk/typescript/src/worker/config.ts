@@ -192,7 +192,7 @@ function kindsOf(tasks: readonly AnyHandledTask[]): string[] {
   const duplicate = kinds.find((kind, i) => kinds.indexOf(kind) < i);
   if (duplicate !== undefined) throw new RowlockError("invalid", `kind ${JSON.stringify(duplicate)} has two handlers`);
   if (kinds.includes("") && tasks.some((t) => t.handlesFailures))
-    throw new RowlockError("invalid", "a worker for all kinds gets no failure handler's tasks: use a second worker");
+    throw new RowlockError("invalid", "a worker for all kinds receives no failure tasks: use a second worker");
   return kinds;
 }
 
