@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"unsafe"
 )
 
 // Tighten lowers the limits on work per command, so that work is nearly always left for the next Tick.
@@ -195,3 +196,8 @@ func EmptyCommands() (all []Command) {
 
 // Opcode returns the opcode that a command is encoded with.
 func Opcode(c Command) int { return int(c.opcode()) }
+
+// SlabSizes returns the sizes of a record, an extra and a shape.
+func SlabSizes() [3]uintptr {
+	return [3]uintptr{unsafe.Sizeof(record{}), unsafe.Sizeof(extra{}), unsafe.Sizeof(shape{})}
+}

@@ -94,6 +94,36 @@ func TestFailureTaskWaitsForRoom(t *testing.T) {
 	same(t, "attempts, and the awaited queue", []any{got.MaxAttempts, got.Failure.WaitingForQueue}, []any{uint16(7), ""})
 }
 
+func TestFailureTasksExceedAFullQuota(t *testing.T) {
+	d := newWithHandlers(t)
+	d.do(&task.SetQueueMode{Queue: "q"}, &task.SetQueueMode{Queue: "ops"})
+	full := task.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1, Queues: 1}
+	d.setQuota("q", full)
+	d.setQuota("ops*", full)
+	expectPayloads := func(when string, own, other uint64) {
+		t.Helper()
+		for range 2 {
+			d.checkInvariants()
+			same(t, "payload bytes "+when, []uint64{d.quotaUse("q").PayloadBytes, d.quotaUse("ops*").PayloadBytes}, []uint64{own, other})
+			d.checkpointAndRestart()
+		}
+	}
+	a, inOwn := d.failTask("")
+	b, inOther := d.failTask("ops")
+	c, inNew := d.failTask("ops2")
+	d.expectPlace(inOwn, "q", task.Pending)
+	d.expectPlace(inOther, "ops", task.Pending)
+	d.expectPlace(inNew, "q", task.Blocked) // only the limit on queues makes it wait
+	expectPayloads("at first", 5, 1)
+
+	full.Queues++
+	d.setQuota("ops*", full)
+	d.expectPlace(inNew, "ops2", task.Pending)
+	expectPayloads("after the wait", 4, 2)
+	d.do(&task.Delete{IDs: []task.ID{a, b, c}}, &task.Cancel{IDs: []task.ID{inOwn, inOther, inNew}})
+	expectPayloads("in the end", 0, 0)
+}
+
 func TestEveryCommandWithAFailureHandlerNeedsItsLevel(t *testing.T) {
 	for _, n := range []task.NewTask{{OnFailure: task.FailureHandler{Kind: "failed"}}, {Failure: &task.FailedTask{ID: 1}}} {
 		for i, c := range []task.Command{

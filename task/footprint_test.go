@@ -190,3 +190,46 @@ func TestLargestQueueCountsKeys(t *testing.T) {
 		expect("after cancellations", "moved")
 	}
 }
+
+// TestTasksWithoutFailureHandlerNeedNoMoreMemory compares the memory of 1,000 tasks with what they needed in version 0.7.0.
+func TestTasksWithoutFailureHandlerNeedNoMoreMemory(t *testing.T) {
+	const n = 1000
+	same(t, "sizes of a record, an extra and a shape", task.SlabSizes(), [3]uintptr{80, 56, 24})
+	for name, tt := range map[string]struct {
+		task       task.NewTask
+		keys, dead bool
+		released   uint64
+		added      uint64
+	}{
+		"plain":   {released: 170_200},
+		"delayed": {released: 169_896, task: task.NewTask{Delay: 1e9, Kind: "send"}},
+		"labels":  {released: 186_200, task: task.NewTask{Labels: []task.Label{{Key: "tenant", Value: "acme"}}}},
+		"keys":    {released: 1_001_412, keys: true},
+		// The few bytes of a streakRef move these cold fields to the next size class.
+		"dead letters": {released: 201_912, added: 16 * n, dead: true},
+	} {
+		m := task.NewMachine()
+		apply := func(c task.Command) task.Result {
+			results, _, err := m.Apply(1, task.AppendCommand(task.AppendHeader(nil, task.Header{Time: 1e15}), c), true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return results[0]
+		}
+		apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
+		session := uint64(apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+		for i := range n {
+			nt := tt.task
+			if nt.Queue = "q"; tt.keys {
+				nt.FairKey, nt.UniqueKey = fmt.Sprint("f", i), fmt.Sprint("u", i)
+			}
+			if apply(&task.Enqueue{Tasks: []task.NewTask{nt}}); tt.dead {
+				l := apply(&task.Lease{Session: session, Max: 1}).Leased[0]
+				apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeFailPermanent, Data: []byte("no such mailbox")}}})
+			}
+		}
+		if f := m.MemoryFootprint(); f.Tasks+f.UniqueKeys != tt.released+tt.added {
+			t.Errorf("%s: got %d bytes, want %d", name, f.Tasks+f.UniqueKeys, tt.released+tt.added)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -23,6 +24,7 @@ import (
 	"github.com/rowlock/rowlock/client/outbox"
 	"github.com/rowlock/rowlock/client/outbox/relay"
 	"github.com/rowlock/rowlock/test/postgres"
+	"github.com/rowlock/rowlock/worker"
 )
 
 type receipt struct {
@@ -159,6 +161,28 @@ func TestStoppingRelayFinishesItsBatch(t *testing.T) {
 			t.Errorf("got the rows %v and the tasks %v, want one task", left, receipts(t, c))
 		}
 	})
+}
+
+func TestRowKeepsItsFailureHandler(t *testing.T) {
+	d, c := sqlite(t), rowlock.OpenTest(t).Client()
+	db, want := d.open(t), receipt{Order: 7}
+	must(0, d.table().Enqueue(t.Context(), db, want, client.OnFinalFailure("receipt_failed", "ops")))
+	drain(t, d.relay(db, c), 1, 0)
+
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	w := must(worker.New(c, worker.Config{Queues: map[string]int{"default": 1, "ops": 1}, Logger: slog.New(slog.DiscardHandler)}))
+	w.HandleFunc("receipt", func(context.Context, *worker.RawTask) error { return worker.Permanent(errors.New("no printer")) })
+	var got *worker.Task[receipt]
+	worker.HandleFailure(w, "receipt_failed", func(_ context.Context, t *worker.Task[receipt]) error {
+		got = t
+		stop()
+		return nil
+	})
+	w.Run(ctx)
+	if got == nil || got.Args != want || got.Queue != "ops" || got.Failure.Error != "no printer" {
+		t.Errorf("got the failure task %+v, want one in the queue ops with the row's payload and the error", got)
+	}
 }
 
 func TestRejectedRowsStay(t *testing.T) {
