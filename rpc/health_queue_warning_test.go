@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // breakQueues gives the queue "failing" three dead letters, and the queue "hung" a running and a pending task.
@@ -99,5 +100,14 @@ func TestFailingSecondsAreAbsentBelowLevel10(t *testing.T) {
 		m.breakQueues()
 		time.Sleep(2 * time.Minute)
 		m.hasAges("level 9", "failing", "hung", -1, 2)
+	})
+}
+
+func TestDelayRequestedIsDroppedBelowItsLevel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withSupportedLevel(task.LevelFailureStreaks-1))
+		l := m.leaseNew(m.session("q"))
+		m.expectWrite(l, `"kind":"step","name":"a","error":"429","delay_requested":true`, "delay_requested requires attempt")
+		m.expectWrite(l, `"kind":"step","name":"a","error":"429","delay_requested":true,"attempt":1`, `"failed"`)
 	})
 }

@@ -1,7 +1,7 @@
 package task
 
 // failureStreak holds a queue's failed attempts since its last success. A success is a completed task, or a task of the streak that
-// recovers and then suspends. It requires levelFailureStreaks.
+// recovers and then suspends. It requires LevelFailureStreaks.
 //
 // Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
 // number, which invalidates all references at once.
@@ -42,7 +42,7 @@ func (m *Machine) streakOf(ref streakRef) *failureStreak {
 
 // streakOfTask returns the streak that a task belongs to, or nil.
 func (m *Machine) streakOfTask(r *record) *failureStreak {
-	if r.flags&flagErrors == 0 || m.level < levelFailureStreaks {
+	if r.flags&flagErrors == 0 || m.level < LevelFailureStreaks {
 		return nil
 	}
 	return m.streakOf(m.coldOf(r).streak)
@@ -51,7 +51,7 @@ func (m *Machine) streakOfTask(r *record) *failureStreak {
 // extendStreak counts a failed attempt, unless the task is a schedule's, which has its own health. The caller must have added an error to
 // c, and must store c.
 func (m *Machine) extendStreak(r *record, c *cold) {
-	if m.level < levelFailureStreaks || r.flags&flagScheduled != 0 {
+	if m.level < LevelFailureStreaks || r.flags&flagScheduled != 0 {
 		return
 	}
 	q := m.queueOf(r)
@@ -141,7 +141,7 @@ func (m *Machine) FailureStreak(queue string) (found FailureStreak, known bool) 
 			found.Last = q.streak.last
 		}
 	}
-	return found, m.level >= levelFailureStreaks
+	return found, m.level >= LevelFailureStreaks
 }
 
 // failureStreaks checks the number of tasks in each queue's streak.

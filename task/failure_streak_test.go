@@ -111,6 +111,11 @@ func TestFailureStreakOfSteps(t *testing.T) {
 	expect(1, "level 10", "enqueue", "lease", `sleep 1 "a (retry)" for=1s`, "step 1 a error=no attempt=1 run", "suspend 1")
 	expect(1, "enqueue", "lease", "sleep 2 trial for=1h", "suspend 2") // it may not have reached the failing step
 	expect(0, "wait 2s", "lease", `step 1 a value=ok forget=a,"a (retry)"`, "sleep 1 trial for=1h", "suspend 1")
+	expect(0, "enqueue", "lease", `sleep 3 "a (retry)" for=1s`, "step 3 a error=429 attempt=1 run requested")
+	expect(1, "step 3 a error=no attempt=2 run forget=a")
+	expect(1, "step 3 a error=429 attempt=3 run requested forget=a", "suspend 3") // nor is it a success
+	got, _ := s.machine().Task(3)
+	same(t, "recorded errors", len(got.Errors), 3)
 }
 
 func TestFailureStreakStartsAtLevel10(t *testing.T) {

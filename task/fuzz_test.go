@@ -83,6 +83,9 @@ func sampleCommands() []task.Command {
 			ID: 3, Token: 3, Kind: task.EntryRace, Name: "r", Detail: []byte("d"), Reopen: task.ReopenByOperator, Confirm: []uint32{1},
 			ConfirmsFailures: true, ForgetPrefix: "p", Mailbox: "m", Candidates: []uint32{1, 2}, Keep: true, Until: start, Interrupt: true,
 		}}},
+		&task.WriteJournal{Writes: []task.JournalWrite{
+			{ID: 3, Token: 3, Kind: task.EntryStep, Name: "s", Value: []byte("v"), Failed: true, Attempt: 1, DelayRequested: true},
+		}},
 		&task.Signal{Queue: "q", UniqueKey: "m", Name: "s", Payload: []byte("p"), MessageID: "1", Start: &task.NewTask{Queue: "q"}},
 		&task.Rewind{ID: 2, Name: "s", Only: true, Child: task.EndedChild{ID: 3, State: task.Completed, Result: "r"}},
 		&task.Cancel{IDs: []task.ID{9}, Grace: second},

@@ -55,7 +55,9 @@ func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
 		Step: w.Name, StepAttempt: w.Attempt,
 	})
 	m.detailOf(r).trim(&c)
-	m.extendStreak(r, &c)
+	if !w.DelayRequested {
+		m.extendStreak(r, &c)
+	}
 	m.setCold(r, c)
 	m.noteReached(r, w.Name)
 	m.updateSummary(s, r, r.state)

@@ -53,6 +53,9 @@ type JournalWrite struct {
 	// SaveNumber is the number of a checkpoint's save within the handler's run, or 0. Only workers interpret it. It requires
 	// LevelStepRepairs.
 	SaveNumber uint64
+	// DelayRequested means that the failed Attempt has asked for the delay before its retry, so it does not extend the queue's failure
+	// streak. It requires LevelFailureStreaks.
+	DelayRequested bool
 }
 
 // MaxErrorDetail is the size of the detail of a step's error.
@@ -76,6 +79,8 @@ func (w *JournalWrite) UsesStepRules() bool {
 // Level returns the lowest feature level that has the write's fields, apart from those of its child.
 func (w *JournalWrite) Level() uint32 {
 	switch {
+	case w.DelayRequested:
+		return LevelFailureStreaks
 	case w.PlainSleep || w.SaveNumber != 0:
 		return LevelStepRepairs
 	case w.Attempt != 0:
@@ -249,6 +254,26 @@ func (c *WriteJournal) decode(r *reader) {
 		if hasSaveNumber {
 			w.SaveNumber = r.uint()
 		}
+	}
+}
+
+// tagDelayRequested, in the tail of a WriteJournal, is followed by the index of a write that has DelayRequested.
+const tagDelayRequested = 1
+
+func (c *WriteJournal) appendTags(b []byte) []byte {
+	for i := range c.Writes {
+		if c.Writes[i].DelayRequested {
+			b = appendUint(append(b, tagDelayRequested), uint64(i))
+		}
+	}
+	return b
+}
+
+func (c *WriteJournal) readTag(tag byte, r *reader) {
+	if i := r.uint(); tag == tagDelayRequested && i < uint64(len(c.Writes)) {
+		c.Writes[i].DelayRequested = true
+	} else {
+		r.fail()
 	}
 }
 

@@ -249,8 +249,9 @@ const (
 	levelCallbackCopies = level10
 	// LevelFailureHandlers introduces NewTask.OnFailure and NewTask.Failure; see failure_task.go.
 	LevelFailureHandlers uint32 = protocol.LevelFailureHandlers
-	// levelFailureStreaks: a queue records its failures since its last success; see failure_streak.go.
-	levelFailureStreaks = level10
+	// LevelFailureStreaks: a queue records its failures since its last success; see failure_streak.go. It introduces
+	// JournalWrite.DelayRequested.
+	LevelFailureStreaks uint32 = protocol.LevelFailureStreaks
 	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
 	LevelEnqueuer = level10
 )

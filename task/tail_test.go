@@ -60,11 +60,12 @@ func TestTailRoundTrip(t *testing.T) {
 	}
 }
 
+func withTail(command []byte, tail ...byte) []byte {
+	return endFrame(append(append(beginFrame(nil, opTail), command...), tail...), 0)
+}
+
 func TestMalformedTailIsRefused(t *testing.T) {
 	plain := AppendCommand(nil, &Enqueue{})
-	withTail := func(command []byte, tail ...byte) []byte {
-		return endFrame(append(append(beginFrame(nil, opTail), command...), tail...), 0)
-	}
 	for name, encoded := range map[string][]byte{
 		"empty tail":       withTail(plain),
 		"unknown tag":      withTail(plain, 3, 1),
@@ -76,6 +77,20 @@ func TestMalformedTailIsRefused(t *testing.T) {
 	} {
 		if e, _ := splitCommand(encoded); newCommand(e.op) != nil && e.decode(&extended{}, &reader{}) == nil {
 			t.Errorf("%s: %x was accepted", name, encoded)
+		}
+	}
+}
+
+func TestTailOfWriteJournal(t *testing.T) {
+	c := &WriteJournal{Writes: make([]JournalWrite, 2)}
+	plain := AppendCommand(nil, c)
+	c.Writes[1].DelayRequested = true
+	if got, want := AppendCommand(nil, c), withTail(plain, 1, 1); !bytes.Equal(got, want) || plain[0] != byte(opWriteJournal) {
+		t.Errorf("got %x, want %x", got, want)
+	}
+	for name, tail := range map[string][]byte{"unknown tag": {2, 0}, "missing index": {1}, "index out of range": {1, 2}} {
+		if CheckCommands(withTail(plain, tail...)) == nil {
+			t.Errorf("%s: %x was accepted", name, tail)
 		}
 	}
 }

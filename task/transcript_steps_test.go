@@ -182,7 +182,7 @@ func (s *stepStage) writeLine(a *arguments) {
 		ID: l.ID, Token: l.Token, Kind: task.EntryKind(slices.Index(entryKindNames, a.verb)), ConfirmsFailures: !a.flag("old"),
 		Keep: a.flag("keep"), Interrupt: a.flag("interrupt"), Failed: a.has("error"), Duration: a.duration("for"), Until: a.time("until"),
 		Run: a.flag("run"), Stopped: a.flag("stopped"), Attempt: uint32(a.number("attempt")), PlainSleep: a.flag("plain"),
-		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")),
+		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")), DelayRequested: a.flag("requested"),
 		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))),
 		Forget: s.numbers(l.ID, a.list("forget")), Cancel: s.numbers(l.ID, a.list("cancel")), Confirm: s.numbers(l.ID, a.list("confirm")),
 	}

@@ -160,6 +160,7 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
 	w.Run, w.Stopped, w.Attempt = in.GetRun(), in.GetStopped(), in.GetAttempt()
+	w.DelayRequested = in.GetDelayRequested()
 	w.PlainSleep, w.SaveNumber = isPlainSleep(w.Kind, w.Name, in.Backoff), in.GetSaveNumber()
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
@@ -179,6 +180,8 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
 	case w.Attempt != 0 && !w.Failed, w.Attempt > task.MaxStepAttempt:
 		return fault.Invalid("attempt applies only to a step with an error, and is at most %d", task.MaxStepAttempt)
+	case w.DelayRequested && w.Attempt == 0:
+		return fault.Invalid("delay_requested requires attempt")
 	case in.GetBackoff() && !task.NamesBackoff(w.Kind, w.Name):
 		return fault.Invalid("backoff applies only to a sleep named \"NAME (retry)\", where NAME is the step's name")
 	case w.SaveNumber != 0 && w.Kind != task.EntryCheckpoint:
@@ -207,6 +210,7 @@ func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
 // task.LevelStepRules.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
 	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
+	w.DelayRequested = w.DelayRequested && level >= task.LevelFailureStreaks
 	if level < task.LevelStepRepairs {
 		w.PlainSleep, w.SaveNumber = false, 0
 	}

@@ -140,9 +140,12 @@ type JournalWrite struct {
 	Backoff *bool `protobuf:"varint,26,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
 	// For a checkpoint, the number of this save among those that the handler has made since it last started from the top. A replay compares
 	// its own count with it. A write that is ignored because of its revision does not change it. It is ignored below feature level 9.
-	SaveNumber    uint64 `protobuf:"varint,27,opt,name=save_number,json=saveNumber,proto3" json:"save_number,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SaveNumber uint64 `protobuf:"varint,27,opt,name=save_number,json=saveNumber,proto3" json:"save_number,omitempty"`
+	// With attempt: the step has asked for the delay before its retry, as for a rate limit. The failure then does not count towards the
+	// queue's failing_warning. Send it only if LeasedTask.feature_level is at least 10. Below that level, it is ignored or refused.
+	DelayRequested *bool `protobuf:"varint,28,opt,name=delay_requested,json=delayRequested,proto3,oneof" json:"delay_requested,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JournalWrite) Reset() {
@@ -362,6 +365,13 @@ func (x *JournalWrite) GetSaveNumber() uint64 {
 		return x.SaveNumber
 	}
 	return 0
+}
+
+func (x *JournalWrite) GetDelayRequested() bool {
+	if x != nil && x.DelayRequested != nil {
+		return *x.DelayRequested
+	}
+	return false
 }
 
 type WriteJournalRequest struct {
@@ -1397,7 +1407,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xa4\a\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe6\a\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1430,13 +1440,15 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\aattempt\x18\x19 \x01(\rR\aattempt\x12\x1d\n" +
 	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\x12\x1f\n" +
 	"\vsave_number\x18\x1b \x01(\x04R\n" +
-	"saveNumber\"2\n" +
+	"saveNumber\x12,\n" +
+	"\x0fdelay_requested\x18\x1c \x01(\bH\x01R\x0edelayRequested\x88\x01\x01\"2\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +
 	"\vby_operator\x10\x02B\n" +
 	"\n" +
-	"\b_backoff\"G\n" +
+	"\b_backoffB\x12\n" +
+	"\x10_delay_requested\"G\n" +
 	"\x13WriteJournalRequest\x120\n" +
 	"\x06writes\x18\x01 \x03(\v2\x18.rowlock.v1.JournalWriteR\x06writes\"P\n" +
 	"\x14WriteJournalResponse\x128\n" +

@@ -103,14 +103,14 @@ func optionsOf(ctx context.Context, run bool, options []StepOption) (out journal
 	return out
 }
 
-func (r *retries) decide(attempt int, err error) (bool, time.Duration) {
+func (r *retries) decide(attempt int, err error) (retry bool, backoff, requested time.Duration) {
 	// The error means what it would mean if a handler returned it.
 	outcome := worker.Try(context.Background(), func(context.Context, *worker.RawTask) error { return err }, &worker.RawTask{}, nil)
 	if outcome.Kind == worker.FailedForGood || attempt >= r.maxAttempts ||
 		slices.ContainsFunc(r.final, func(isFinal func(error) bool) bool { return isFinal(err) }) {
-		return false, 0
+		return false, 0, 0
 	}
-	return true, max(r.delay(attempt), outcome.Delay)
+	return true, r.delay(attempt), outcome.Delay
 }
 
 // delay returns the backoff after a number of failures, as the servers compute it for tasks.

@@ -41,6 +41,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
 		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(), Attempt: in.GetAttempt(), SaveNumber: in.GetSaveNumber(),
 	}
+	w.DelayRequested = in.GetDelayRequested()
 	w.PlainSleep = in.Backoff != nil && !in.GetBackoff() && task.NamesBackoff(w.Kind, w.Name)
 	if in.GetError() != "" {
 		w.Failed, w.Value = true, []byte(in.GetError())

@@ -13,4 +13,6 @@ const (
 	LevelByKey = 9
 	// LevelFailureHandlers adds failure handlers. An older server would ignore them.
 	LevelFailureHandlers = 10
+	// LevelFailureStreaks adds the field delay_requested of a journal write.
+	LevelFailureStreaks = 10
 )

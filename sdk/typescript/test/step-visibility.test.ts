@@ -1,7 +1,7 @@
 // What callers and operators see of a run: its checkpoints, its failing steps, and whether it uses steps.
 import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
-import { type Client, RowlockError, sandboxed, steps, task } from "@rowlock/sdk";
+import { type Client, RetryAfter, RowlockError, sandboxed, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { Server } from "./server.js";
@@ -41,6 +41,22 @@ describe("a run on a server", { timeout: 120_000 }, () => {
       2,
     );
   });
+
+  for (const [queue, error, isCounted] of [
+    ["broken", new Error("503"), true],
+    ["limited", new RetryAfter(new Error("429"), 1), false],
+  ] as const) {
+    it(`${isCounted ? "counts" : "does not count"} a step's ${error.name} towards a failing queue`, async (t) => {
+      const call = () => Promise.reject(error);
+      const job = task("job", { queue, backoff: { delays: [1, 1, "1h"] } }, () => steps.run("call", call));
+      const client = work(t, queue, job);
+      const { id } = await client.enqueue(job);
+      await until(async () => (await client.get(id)).failingStep?.stepAttempt === 3);
+      const metrics = await (await fetch(`${server.url}/metrics`)).text();
+      const [, seconds] = new RegExp(`^rowlock_queue_failing_seconds{queue="${queue}"} (.+)`, "m").exec(metrics) ?? [];
+      assert.equal(Math.sign(Number(seconds)), isCounted ? 1 : 0);
+    });
+  }
 
   for (const [queue, handler] of Object.entries({
     process: firstStep,

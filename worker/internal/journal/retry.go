@@ -31,8 +31,9 @@ type FailureLog interface {
 	LogStepFailure(step string, attempt int, message string, last bool)
 }
 
-// Policy decides whether a step runs again after an attempt fails, and after what delay. Attempts are numbered from 1.
-type Policy func(attempt int, err error) (retry bool, delay time.Duration)
+// Policy decides whether a step runs again after an attempt fails, and after what backoff. requested is the delay that the error asks for,
+// or 0. Attempts are numbered from 1.
+type Policy func(attempt int, err error) (retry bool, backoff, requested time.Duration)
 
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + protocol.RetrySuffix} }
 
@@ -96,7 +97,7 @@ func (c *stepCall) failedAttempts() int {
 func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	j, k := c.journal, c.slot.key
 	attempt := c.failedAttempts() + 1
-	retry, delay := c.Policy(attempt, cause)
+	retry, backoff, requested := c.Policy(attempt, cause)
 	if j.attempt.Log != nil {
 		j.attempt.Log.LogStepFailure(k.name, attempt, run.message, !retry)
 	}
@@ -106,7 +107,7 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	defer j.expectWait(retryKey(k.name))()
 	// The sleep comes first, because a failure without it is final.
 	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name, Backoff: new(true)}
-	sleep.Seconds = min(max(delay, time.Millisecond), maxDuration).Seconds()
+	sleep.Seconds = min(max(backoff, requested, time.Millisecond), maxDuration).Seconds()
 	if _, err := j.write(sleep, j.lookup(retryKey(k.name))); err != nil {
 		return err
 	}
@@ -115,6 +116,9 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 		w.Attempt = uint32(attempt)
 	} else {
 		w.Error = errorrecord.Message(fmt.Sprintf(attemptPrefix, attempt) + run.message)
+	}
+	if requested > 0 && j.attempt.Task.GetFeatureLevel() >= protocol.LevelFailureStreaks {
+		w.DelayRequested = new(true)
 	}
 	if _, err := j.write(w, c.slot); err != nil {
 		return err

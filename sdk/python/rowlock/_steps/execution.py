@@ -333,6 +333,8 @@ class Step:
         fields: Message = {"error": failures.summary(error), "attempt": number}
         if journal.level < retries.LEVEL:
             fields = {"error": failures.summary(error, retries.prefix(number))}
+        if journal.level >= retries.DELAY_REQUESTED_LEVEL and retries.requested_delay(error) > 0:
+            fields["delay_requested"] = True
         write = journal.step_write(name, self._is_run, seconds=failure.seconds, **fields)
         yield from journal.write([write | {"forget": self._number_of("step", name)}])
         return backoff

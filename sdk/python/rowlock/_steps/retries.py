@@ -24,6 +24,7 @@ from rowlock.running import RunningTask
 SUFFIX = " (retry)"
 LEVEL = 8
 """The feature level from which the number is a field. Below it, the error starts with `prefix`."""
+DELAY_REQUESTED_LEVEL = 10
 SHORTEST_DELAY, LONGEST_DELAY = 0.001, 100 * 365 * 86400.0
 
 
@@ -49,6 +50,11 @@ def failures_in(entry: Message) -> int:
     return int(entry.get("attempt") or (match[1] if match else 0))
 
 
+def requested_delay(error: Exception) -> float:
+    """Return the seconds that an error asks to wait before the next attempt, or 0."""
+    return error.delay if isinstance(error, errors.RetryAfter) else 0.0
+
+
 @dataclass(frozen=True)
 class Policy:
     """Decides whether and when a step runs again. The defaults are those of tasks."""
@@ -63,8 +69,7 @@ class Policy:
         """Return the seconds to wait after a failed attempt, or None if the failure is final."""
         if attempt >= self.max_attempts or isinstance(error, errors.Permanent):
             return None
-        requested = error.delay if isinstance(error, errors.RetryAfter) else 0.0
-        return min(max(self._backoff(attempt), requested, SHORTEST_DELAY), LONGEST_DELAY)
+        return min(max(self._backoff(attempt), requested_delay(error), SHORTEST_DELAY), LONGEST_DELAY)
 
     def _backoff(self, failures: int) -> float:
         if self.delays_seconds:

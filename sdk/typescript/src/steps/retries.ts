@@ -4,7 +4,7 @@
 import type { ApiBackoff } from "../options.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Journal } from "./journal.js";
-import { ATTEMPTS_LEVEL, type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
+import { ATTEMPTS_LEVEL, DELAY_REQUESTED_LEVEL, type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
 
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
@@ -44,11 +44,13 @@ export async function scheduleRetry(
     { kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay, backoff: true },
     old && [old],
   );
+  const level = journal.store.terms.feature_level ?? 0;
   const numbered =
-    (journal.store.terms.feature_level ?? 0) >= ATTEMPTS_LEVEL
+    level >= ATTEMPTS_LEVEL
       ? { attempt }
       : { error: truncate(`attempt ${attempt} failed: ${failure.error}`, MAX_MESSAGE) };
-  await journal.write({ ...failure, ...numbered }, previous && [previous]);
+  const requested = retryAfter > 0 && level >= DELAY_REQUESTED_LEVEL && { delay_requested: true };
+  await journal.write({ ...failure, ...numbered, ...requested }, previous && [previous]);
   return sleep;
 }
 

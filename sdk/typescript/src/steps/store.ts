@@ -84,6 +84,8 @@ export const RUN_LEVEL = 7;
 export const ATTEMPTS_LEVEL = 8;
 /** The feature level that `backoff`, `save_number` and an outcome's `missed_steps` require. */
 export const DEPLOYS_LEVEL = 9;
+/** The feature level that `delay_requested` requires. */
+export const DELAY_REQUESTED_LEVEL = 10;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
 export const MAX_DETAIL = 16 << 10;
@@ -121,6 +123,7 @@ export interface Write {
   attempt?: number;
   backoff?: boolean | undefined;
   save_number?: number;
+  delay_requested?: boolean;
 }
 
 /** What the server asks of an attempt, in a lease or a write's result. */

@@ -26,7 +26,7 @@ const NESTED: Record<string, string> = {
   dependencies: "task_id ref when",
   on_failure: "kind queue",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
-    confirms_failures forget forget_prefix interrupt run stopped attempt backoff save_number`,
+    confirms_failures forget forget_prefix interrupt run stopped attempt backoff save_number delay_requested`,
 };
 
 /** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */
