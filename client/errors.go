@@ -68,6 +68,7 @@ const (
 	reasonNotLeader         = "not_leader"
 	reasonStopping          = "stopping"
 	reasonLevel             = "feature_level"
+	reasonSecondCluster     = "second_cluster"
 	reasonSilent            = "silent" // set by the client: the server stopped responding
 	reasonTooLarge          = "too_large"
 	reasonStaleToken        = "stale_token"

@@ -205,7 +205,7 @@ func (e *Error) refused() bool {
 		codes.FailedPrecondition, codes.ResourceExhausted, codes.OutOfRange, codes.Unimplemented:
 		return true
 	case codes.Unavailable:
-		return e.Reason == reasonNotLeader || e.Reason == reasonStopping || e.Reason == reasonLevel
+		return e.Reason == reasonNotLeader || e.Reason == reasonStopping || e.Reason == reasonLevel || e.Reason == reasonSecondCluster
 	}
 	return false
 }

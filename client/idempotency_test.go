@@ -169,7 +169,7 @@ func testLostResponsesKeepRequestID(t *testing.T) {
 
 // TestRefusalHasKnownOutcome checks that a server's explicit refusal is a known outcome, even with the code Unavailable.
 func TestRefusalHasKnownOutcome(t *testing.T) {
-	for _, reason := range []string{"not_leader", "stopping"} {
+	for _, reason := range []string{"not_leader", "stopping", "second_cluster"} {
 		f := startFake(t)
 		f.before = func(*rowlockv1.EnqueueRequest) error { return refusal(codes.Unavailable, reason) }
 		c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: -1})

@@ -16,7 +16,7 @@ import (
 const (
 	// foreignDialWindow is the longest interval between two dials that counts as repeated dialing, and how long the last one has effect.
 	foreignDialWindow = 5 * time.Second
-	// foreignDialLogInterval is how often the advice is repeated, so that it is seen among the warnings about rejected connections.
+	// foreignDialLogInterval is how often the advice is repeated.
 	foreignDialLogInterval = 10 * time.Second
 )
 
@@ -31,8 +31,8 @@ type foreignDials struct {
 
 // secondClusterProblem is what such a server reports about itself. It must not contain "; ", which separates problems.
 const secondClusterProblem = "it has bootstrapped a new cluster alone, but members of another cluster keep dialing it, so it refuses " +
-	"requests. If it was one of them, stop it, move its data directory away, and start it with --join. If that cluster is lost, " +
-	"stop those members, or restore a backup here"
+	"requests. Do not just restart it: it would then serve the new cluster, even with --join. If it was one of those members, stop it, " +
+	"move its data directory away, and start it with --join. If their cluster is lost, stop them, or restore a backup here"
 
 // noteForeignDial records a connection from a member of another cluster.
 func (n *Node) noteForeignDial(clusterID string, from net.Addr) {

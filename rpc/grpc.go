@@ -228,9 +228,6 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 			return
 		}
 		defer release()
-		if err = i.checkCluster(info.FullMethod); err != nil {
-			return
-		}
 		limited = checkedStream{limited, info.FullMethod, i.checkCluster}
 		var end func()
 		if end, err = i.long.Begin(stream.Context(), info.FullMethod); err != nil {

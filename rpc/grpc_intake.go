@@ -96,6 +96,9 @@ func fromGateway(ctx context.Context) bool {
 // authenticate verifies a request's credentials. That can wait for the leader or an issuer; when too many requests are waiting,
 // only credentials that can be verified at once are accepted.
 func (i *interceptor) authenticate(ctx context.Context, method string) error {
+	if err := i.checkCluster(method); err != nil {
+		return err
+	}
 	defer i.authenticating.Add(-1)
 	if i.authenticating.Add(1) > maxWaitingAuthentications {
 		var cancel context.CancelFunc

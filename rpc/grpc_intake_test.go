@@ -66,7 +66,7 @@ func TestWaitingAuthenticationsAreLimited(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		follower, mayWait := group[1], false
 		follower.until("the leader is known", func() bool { return follower.node.OtherLeader() != "" })
-		i := &interceptor{guard: access.New(access.Config{
+		i := &interceptor{checkCluster: new(Server).checkCluster, guard: access.New(access.Config{
 			Node: follower.node, Bootstrap: follower.server.cfg.Bootstrap, Now: time.Now, Logger: follower.server.cfg.Logger,
 			CatchUp: func(ctx context.Context) error {
 				mayWait = ctx.Err() == nil

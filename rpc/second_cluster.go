@@ -25,7 +25,8 @@ func (s *Server) mayBeSecondCluster() bool {
 }
 
 // checkCluster refuses a request to a server that may be a second cluster, unless an operator needs the method to examine the server, to
-// save what it has accepted, or to restore a backup.
+// save what it has accepted, or to restore a backup. It must precede authentication: a second cluster knows none of the clients' tokens,
+// and a client that is denied does not try another member.
 func (s *Server) checkCluster(method string) error {
 	if !s.mayBeSecondCluster() || strings.HasPrefix(method, "/grpc.") { // health and reflection
 		return nil

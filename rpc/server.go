@@ -126,7 +126,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	return httpapi.New(httpapi.Config{
 		Node: c.Node, Guard: s.guard, Dial: s.inner.DialContext, Direct: s.direct.call,
 		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
-		Retired: s.retired.Load, SecondCluster: s.mayBeSecondCluster, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
+		Retired: s.retired.Load, CheckCluster: s.checkCluster, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
 		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
 		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget, Reword: c.Reword,
 		AllowedHosts: hosts, OwnHosts: []string{c.HTTPAddr, c.AdvertiseHost}, Loopback: isTCP && addr.IP.IsLoopback(),

@@ -82,7 +82,20 @@ func TestRestoredDirectoryIsNotServedOpen(t *testing.T) {
 	if code != cli.ExitRefused || !strings.Contains(stderr, "into --credentials-dir "+file("missing")) || !strings.Contains(stderr, "--insecure") {
 		t.Errorf("before the credentials are copied: exit code %d: %s", code, stderr)
 	}
-	checkStart(t, file("data"), "with the token", false, reachablePort, "--bootstrap-token-file", file("token"))
+	flags := []string{"server", "--data-dir", file("data"), "--node-id", "n1", reachablePort}
+	code, _, stderr = run(t, "", append(flags, "--api-addr=127.0.0.1:0", "--raft-addr=127.0.0.1:0")...)
+	if code != cli.ExitRefused || !strings.Contains(stderr, "--tls-ca and --bootstrap-token-file") {
+		t.Errorf("without --credentials-dir: exit code %d: %s", code, stderr)
+	}
+	s = started(t, append(flags, "--bootstrap-token-file", file("token"))...)
+	code, _, stderr = run(t, s.API, "queue", "list")
+	s.stop()
+	if code == cli.ExitDone || !strings.Contains(stderr, "requires a token") {
+		t.Errorf("with only the token, an anonymous request: exit code %d: %s", code, stderr)
+	}
+	if log := s.log.String(); !strings.Contains(log, "requires a token but not TLS") || strings.Contains(log, "has full access") {
+		t.Errorf("with only the token, the server logs %s", log)
+	}
 	checkStart(t, file("data"), "as the chart runs it with insecure: true", false, reachablePort, "--insecure")
 }
 
@@ -116,6 +129,9 @@ func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
 		for _, f := range all {
 			if strings.Contains(f.Found, "created without authentication") {
 				named = append(named, f.Subject)
+				if strings.Contains(f.Mend, "token rotate") && !strings.Contains(f.Mend, "--overlap 0") {
+					t.Errorf("the fix leaves the token valid: %s", f.Mend)
+				}
 			}
 		}
 		if want := []string{"early", "open", "rotated", "sso"}; !slices.Equal(named, want) {

@@ -106,6 +106,8 @@ func findingTitle(check string, subjects []string) string {
 	switch {
 	case check == "archive" && of == "log":
 		return "log archive"
+	case check == "group" && of == "cluster":
+		return "ID of the cluster"
 	case check == "group", slices.Contains([]string{"proof", "log", "history"}, of): // such as "quorum of the cluster"
 		return of + " of the " + displayName(check)
 	case of == "cluster":

@@ -300,6 +300,7 @@ func reserve(t *testing.T, n int) []string {
 func TestFindingTitles(t *testing.T) {
 	for want, f := range map[string][2]string{
 		"quorum of the cluster": {"group", "quorum"}, "backup of the cluster": {"backup", "group"}, "log archive": {"archive", "log"},
+		"ID of the cluster":   {"group", "cluster"},
 		"proof of the backup": {"backup", "proof"}, "member n2": {"member", "n2"}, "port API n1:7300": {"port", "API n1:7300"}, "clock of members": {"clock", "members"},
 	} {
 		if got := findingTitle(f[0], []string{f[1]}); got != want {

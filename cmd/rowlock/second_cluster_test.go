@@ -51,6 +51,11 @@ func TestRestoreWhileAnotherClusterDials(t *testing.T) {
 			t.Fatalf("exit code %d, want a refusal: %s", code, stderr)
 		}
 	}
+	for _, f := range findings(t, s.API) {
+		if strings.Contains(f.Found, "rpc error") {
+			t.Errorf("the doctor shows a raw error: %s", f.Found)
+		}
+	}
 	mustRun(t, s.API, "cluster", "status")
 	mustRun(t, s.API, "cluster", "members")
 	mustRun(t, s.API, "backup", "save", "--to", filepath.Join(dir, "saved.rowlock"))

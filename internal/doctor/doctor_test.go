@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -180,6 +181,25 @@ func TestDataDirCheck(t *testing.T) {
 	d.dataDir()
 	if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, "--data-dir") {
 		t.Errorf("a missing directory: %+v", f)
+	}
+}
+
+// TestDataDirOwner checks that root may examine the directory of the server's user, and that other users get a complete fix.
+func TestDataDirOwner(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	owner := cmp.Or(os.Geteuid(), 1234)
+	if err := os.Chown(dir, owner, -1); err != nil {
+		t.Fatal(err)
+	}
+	for user, want := range map[int]Grade{0: Good, owner: Good, owner + 1: Warning} {
+		d := newDoctor()
+		d.permissions(dir, user)
+		if f := d.only(t); f.Grade != want || want == Warning && !strings.HasSuffix(f.Mend, "chown -R USER: "+dir) {
+			t.Errorf("as user %d: got %+v, want %s", user, f, want)
+		}
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/status"
+
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -71,7 +73,7 @@ func (d *Doctor) limits(ctx context.Context) {
 		if m.values["rowlock_limit_used"] != nil {
 			d.clusterLimits(m.values)
 			if err := d.queueLimits(ctx, m.addr); err != nil {
-				d.add(Unknown, "limit", "queues", "", "cannot list the queues: %s", lastCause(err))
+				d.add(Unknown, "limit", "queues", "", "cannot list the queues: %s", status.Convert(err).Message())
 			}
 			return
 		}

@@ -33,7 +33,7 @@ func (d *Doctor) dataDir() {
 	} else {
 		d.checkDiskUsage(dir, free, total)
 	}
-	d.permissions(dir)
+	d.permissions(dir, os.Geteuid())
 	took, err := timeFsync(dir)
 	if err != nil {
 		d.add(Bad, "fsync", dir, "make sure that the server's user has write permission and that the "+
@@ -64,8 +64,9 @@ func timeFsync(dir string) (took time.Duration, err error) {
 	return took / fsyncSamples, nil
 }
 
-// permissions checks that other users cannot read the data directory, and that the current user owns all files in it.
-func (d *Doctor) permissions(dir string) {
+// permissions checks that other users cannot read the data directory, and that user owns all files in it. Root examines the
+// directory on behalf of its owner.
+func (d *Doctor) permissions(dir string, user int) {
 	open, foreign := "", ""
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -80,7 +81,9 @@ func (d *Doctor) permissions(dir string) {
 		if info.Mode().Perm()&0o077 != 0 && open == "" {
 			open = path
 		}
-		if owner, ok := info.Sys().(*syscall.Stat_t); ok && int(owner.Uid) != os.Geteuid() && foreign == "" {
+		if owner, ok := info.Sys().(*syscall.Stat_t); ok && user == 0 && path == dir {
+			user = int(owner.Uid)
+		} else if ok && int(owner.Uid) != user && foreign == "" {
 			foreign = path
 		}
 		if e.IsDir() && info.Mode().Perm()&0o077 == 0 && path == dir {
@@ -95,7 +98,7 @@ func (d *Doctor) permissions(dir string) {
 		d.add(Warning, "files", dir, "chmod -R go= "+dir, "other users can read %s", open)
 	case foreign != "":
 		d.add(Warning, "files", dir, "run the doctor as the server's user, "+
-			"or change the owner of the files: chown -R", "%s belongs to another user", foreign)
+			"or give the files to that user: chown -R USER: "+dir, "%s belongs to another user", foreign)
 	default:
 		d.good("files", dir, "readable only by their owner")
 	}

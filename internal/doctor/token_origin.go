@@ -24,7 +24,7 @@ func (d *Doctor) checkTokenOrigin(t *rowlockv1.Token) {
 	}
 	for _, s := range t.GetSecrets() {
 		if !s.GetSession() && suspect(s.GetCreatedBy(), s.GetExpiresAt()) {
-			d.add(Warning, "token", name, fmt.Sprintf("%s; otherwise, with an admin token: rowlock token rotate %s --out FILE", revoke, name),
+			d.add(Warning, "token", name, fmt.Sprintf("%s; otherwise, with an admin token: rowlock token rotate %s --overlap 0 --out FILE", revoke, name),
 				"its token %s was created without authentication", s.GetId())
 		}
 	}

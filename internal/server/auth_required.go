@@ -16,6 +16,15 @@ func (c *Config) hasCredentials() bool {
 
 func (c *Config) requiresCertificates() bool { return c.Security != nil && c.Security.Clients }
 
+// warnExposed logs the risk of a server whose Membership.Exposed is set.
+func (c *Config) warnExposed() {
+	if len(c.API.Bootstrap.Hashes) == 0 || c.API.Anonymous {
+		c.Logger.Warn("anyone who can reach this server has full access: see 'rowlock doctor security'")
+		return
+	}
+	c.Logger.Warn("this server requires a token but not TLS, so anyone who can reach the Raft port can act as a member: see 'rowlock doctor security'")
+}
+
 // checkAuthRequired returns ErrAuthRequired if the server must not start. It must be called before any listener is opened.
 func (c *Config) checkAuthRequired() error {
 	if !c.Reachable || c.Insecure || c.hasCredentials() {

@@ -57,7 +57,7 @@ func New(ctx context.Context, c Config) (*Server, error) {
 		return nil, errors.Join(err, s.closeNode(ctx))
 	}
 	if c.Membership.Exposed != nil {
-		c.Logger.Warn("anyone who can reach this server has full access: see 'rowlock doctor security'")
+		c.warnExposed()
 	}
 	return s, nil
 }

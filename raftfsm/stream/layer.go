@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/internal/base/network"
@@ -20,6 +21,13 @@ import (
 
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
 const maxPrefaces = 64
+
+// Misconfigured members dial many times a second. After the first rejectionWarnings, the layer warns once per rejectionWarningInterval,
+// and logs the other rejections at debug level.
+const (
+	rejectionWarnings        = 3
+	rejectionWarningInterval = time.Minute
+)
 
 // Layer provides the connections for Raft and for gRPC between members. Addresses are resolved on every dial, so a cluster recovers even if
 // all its pods get new IP addresses.
@@ -31,6 +39,7 @@ type Layer struct {
 	logger    *slog.Logger
 	security  *cert.Security // nil if TLS is disabled
 	onForeign func(clusterID string, from net.Addr)
+	warnings  *rate.Limiter // about rejected connections
 
 	accepted chan *memberConn // for raft
 	peers    chan *memberConn // for the members' gRPC
@@ -93,6 +102,7 @@ func Listen(c Config) (*Layer, error) {
 		logger:    c.Logger,
 		security:  c.Security,
 		onForeign: c.OnForeign,
+		warnings:  rate.NewLimiter(rate.Every(rejectionWarningInterval), rejectionWarnings),
 		accepted:  make(chan *memberConn),
 		peers:     make(chan *memberConn),
 		prefaces:  make(chan struct{}, maxPrefaces),
@@ -160,7 +170,7 @@ func (s *Layer) handlePreface(c net.Conn) {
 	<-s.prefaces
 	if err != nil {
 		level := slog.LevelDebug
-		if errors.Is(err, ErrForeignCluster) || errors.Is(err, cert.ErrPlaintext) {
+		if (errors.Is(err, ErrForeignCluster) || errors.Is(err, cert.ErrPlaintext)) && s.warnings.Allow() {
 			level = slog.LevelWarn
 		}
 		s.logger.Log(context.Background(), level, "rejected a member connection", "from", c.RemoteAddr(), "error", err)

@@ -2,15 +2,23 @@ package sim_test
 
 import (
 	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
 )
@@ -91,8 +99,13 @@ func TestFirstServerThatLostItsDiskAcknowledgesNothing(t *testing.T) {
 				t.Errorf("%s says %q, want %q", path, got, want)
 			}
 		}
-		if !strings.Contains(c.Log(), "start it with --join") || !strings.Contains(first.Status().Degraded, "start it with --join") {
-			t.Errorf("the log or the status lacks the advice: %q", first.Status().Degraded)
+		for _, advice := range []string{"Do not just restart it", "even with --join", "start it with --join"} {
+			if !strings.Contains(c.Log(), advice) || !strings.Contains(first.Status().Degraded, advice) {
+				t.Errorf("the log or the status lacks %q: %q", advice, first.Status().Degraded)
+			}
+		}
+		if n := len(regexp.MustCompile(`WARN.*rejected a member connection`).FindAllString(c.Log(), -1)); n < 1 || n > 10 {
+			t.Errorf("%d warnings about rejected connections, want a few", n)
 		}
 
 		joins = true
@@ -181,6 +194,91 @@ func TestSecondClusterEndsOpenStreamsAndTakesNoMembers(t *testing.T) {
 		}
 		if n := len(first.Status().Members); n != 1 {
 			t.Errorf("the second cluster has %d members", n)
+		}
+	})
+}
+
+// TestSecondClusterRefusesBeforeItAuthenticates uses a token that only the original cluster knows.
+func TestSecondClusterRefusesBeforeItAuthenticates(t *testing.T) {
+	t.Parallel()
+	admin, file := strings.Repeat("0123456789", 5), filepath.Join(t.TempDir(), "token")
+	os.WriteFile(file, []byte(admin), 0o600)
+	bootstrap, err := access.ReadBootstrap(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var token string
+	sim.Run(t, sim.Config{
+		Members: 1,
+		Configure: func(m *sim.Member, c *server.Config) {
+			c.API.Bootstrap, c.Membership.RaftReachable = bootstrap, true
+			if m.Name == "n0" {
+				c.Membership.Join = nil
+			} else {
+				c.Membership.BootstrapExpect = 0
+			}
+		},
+		ConfigureClient: func(_ *sim.Program, c *client.Config) {
+			if token != "" {
+				c.CallCredentials = client.Token(func() (string, error) { return token, nil }, true)
+			}
+		},
+	}, func(t *testing.T, c *sim.Cluster) {
+		first, operator := c.Members[0], c.Program("operator")
+		c.AwaitVoters(1)
+		created, err := rowlockv1.NewAccessServiceClient(operator.Conn()).CreateToken(
+			metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+admin),
+			&rowlockv1.CreateTokenRequest{Name: "app", Grants: []*rowlockv1.Grant{{Role: "admin"}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		token = created.GetSecret()
+		growAndLoseFirstDisk(t, c)
+		if err := first.AwaitReady(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p := c.Program("app")
+		enqueue(t, p) // the client knows all three addresses
+
+		for _, r := range []struct {
+			method, path, token string
+			want                int
+		}{
+			{"POST", "/v1/tasks", token, 503}, {"GET", "/v1/events", token, 503}, {"POST", "/v1/live", token, 503},
+			{"GET", "/v1/whoami", token, 401}, {"GET", "/v1/whoami", admin, 200},
+		} {
+			request, _ := http.NewRequestWithContext(t.Context(), r.method, first.URL+r.path, nil)
+			request.Header.Set("Authorization", "Bearer "+r.token)
+			response, err := p.HTTP.Do(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(response.Body)
+			response.Body.Close()
+			if response.StatusCode != r.want || r.want == 503 && !strings.Contains(string(body), `"second_cluster"`) {
+				t.Errorf("%s: got %s, want %d: %s", r.path, response.Status, r.want, body)
+			}
+		}
+
+		conn, err := grpc.NewClient("passthrough:///"+first.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(p.Dial))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token)
+		stream, err := rowlockv1.NewWatchServiceClient(conn).Watch(ctx, &rowlockv1.WatchRequest{})
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "another cluster") {
+			t.Errorf("a stream: got %v, want a refusal", err)
+		}
+		_, err = rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, &rowlockv1.EnqueueRequest{})
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "another cluster") {
+			t.Errorf("a unary request: got %v, want a refusal", err)
+		}
+		if _, err := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{}); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("an exempt method: got %v, want Unauthenticated", err)
 		}
 	})
 }

@@ -131,7 +131,7 @@ func (a *accessFlags) exposed(listeners []listener, security *cert.Security, cre
 
 // authRequiredError adds advice to server.ErrAuthRequired.
 func (s *serveFlags) authRequiredError(err error) error {
-	remedy := "set --bootstrap-token-file or --tls-require-client-cert"
+	remedy := "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
 	if s.credentials.Path != "" {
 		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
 	}

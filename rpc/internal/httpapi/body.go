@@ -124,11 +124,26 @@ func drainUnlessExpecting(w http.ResponseWriter, r *http.Request, limit int64) {
 // authenticated verifies a request's credentials before its query or body is read.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.cfg.Guard.AuthenticateHTTP(r); err != nil {
+		err := s.checkCluster(r)
+		if err == nil {
+			err = s.cfg.Guard.AuthenticateHTTP(r)
+		}
+		if err != nil {
 			drainUnlessExpecting(w, r, MaxBody)
 			refuse(w, err)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// checkCluster applies Config.CheckCluster to a request. It looks up the route only if the server refuses requests.
+func (s *Server) checkCluster(r *http.Request) error {
+	err := s.cfg.CheckCluster("")
+	if err != nil {
+		if route, _, _ := match(r.Method, r.URL.Path); route != nil {
+			return s.cfg.CheckCluster(route.method)
+		}
+	}
+	return err
 }

@@ -90,6 +90,10 @@ func (r *liveRequest) read() ([]live.Call, error) {
 // serveLive handles POST /v1/live. It sends the responses to the given requests as server-sent events, first immediately and then whenever
 // they change.
 func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
+	if err := s.checkCluster(r); err != nil {
+		refuse(w, err)
+		return
+	}
 	visit, err := s.cfg.Guard.Visit(r)
 	if err != nil {
 		refuse(w, err)

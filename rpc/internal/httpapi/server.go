@@ -49,8 +49,9 @@ type Config struct {
 	LongRequests, LongPerConn int
 	// Retired reports whether the member is about to stop.
 	Retired func() bool
-	// SecondCluster reports whether the server may have started a second cluster by accident. It may be nil.
-	SecondCluster func() bool
+	// CheckCluster refuses a gRPC method if the server may have started a second cluster by accident. Some methods are exempt, but the
+	// empty name is not.
+	CheckCluster func(method string) error
 	// Within derives a context that is cancelled when the member stops.
 	Within func(context.Context) (context.Context, func())
 	// LiveStreams counts the open streams of POST /v1/live.
@@ -178,7 +179,7 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
 	case s.cfg.Retired():
 		writeText(w, http.StatusServiceUnavailable, "this member is stopping")
-	case s.cfg.SecondCluster != nil && s.cfg.SecondCluster():
+	case s.cfg.CheckCluster("") != nil:
 		writeText(w, http.StatusServiceUnavailable, "this server has bootstrapped a new cluster, but members of another cluster keep dialing it")
 	case st.Removed:
 		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster")
