@@ -31,6 +31,7 @@ type batch struct {
 	began time.Time // when the first task was added
 	// Guarded by the producer's mutex. The tasks do not change while inFlight is set.
 	tasks    []encoded
+	calls    []int // the index of the first task of each call but the first
 	bytes    int
 	inFlight bool // a request with its tasks may have been sent
 	tried    bool // a request may have reached a server, so inFlight stays set
@@ -62,6 +63,16 @@ func (b *batch) add(t encoded, size int) int {
 	return len(b.tasks) - 1
 }
 
+// middleCall returns the index at which tasks[from:to] can be halved without dividing a call. It reports false if they are from one call.
+func (b *batch) middleCall(from, to int) (int, bool) {
+	first, _ := slices.BinarySearch(b.calls, from+1)
+	end, _ := slices.BinarySearch(b.calls, to)
+	if first == end {
+		return 0, false
+	}
+	return b.calls[(first+end)/2], true
+}
+
 // waiting returns the tasks whose callers still wait.
 func waiting(tasks []encoded) []encoded {
 	gone := func(t encoded) bool { return t == nil }
@@ -71,25 +82,35 @@ func waiting(tasks []encoded) []encoded {
 	return slices.DeleteFunc(slices.Clone(tasks), gone)
 }
 
-// deliver sends tasks, with retries, and fills in their receipts. A request that is too large for a proxy or contains a malformed task
-// is rejected as a whole, so its halves are then sent separately. name is the request's ID, if it has one.
-func (p *producer) deliver(b *batch, name string, tasks []encoded, receipts []Receipt) {
+// deliver sends b.tasks[from:to], with retries, and fills in their receipts. A request that is too large for a proxy or contains a
+// malformed task is rejected as a whole, so its halves are then sent separately. So are those of a denied request, but only down to single
+// calls. name is the request's ID, if it has one.
+func (p *producer) deliver(b *batch, name string, from, to int) {
+	tasks, receipts := b.tasks[from:to], b.receipts[from:to]
 	results, err := p.deliverWhole(b, name, tasks)
-	switch {
-	case err == nil:
+	if err == nil {
 		for i, t := range tasks {
 			if t != nil {
 				receipts[i] = receiptOf(results[0])
 				results = results[1:]
 			}
 		}
-	case len(tasks) > 1 && errors.Is(err, ErrInvalid) && !errors.Is(err, ErrUnknownOutcome):
-		middle := len(tasks) / 2
-		p.deliver(b, derivedID(name, "<"), tasks[:middle], receipts[:middle])
-		p.deliver(b, derivedID(name, ">"), tasks[middle:], receipts[middle:])
-	default:
-		fill(receipts, inOptions(err))
+		return
 	}
+	middle, split := (from+to)/2, false
+	switch {
+	case errors.Is(err, ErrUnknownOutcome):
+	case errors.Is(err, ErrInvalid):
+		split = len(tasks) > 1
+	case b.tried && fromError(err).Reason == reasonDenied: // not an invalid token, nor one that may not open a session
+		middle, split = b.middleCall(from, to)
+	}
+	if !split {
+		fill(receipts, inOptions(err))
+		return
+	}
+	p.deliver(b, derivedID(name, "<"), from, middle)
+	p.deliver(b, derivedID(name, ">"), middle, to)
 }
 
 // fill sets the same error in all receipts.

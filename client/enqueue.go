@@ -137,7 +137,7 @@ func (p *producer) one(t encoded) (place, error) {
 		return place{}, ErrClosed
 	}
 	p.start()
-	return p.addOne(t), nil
+	return p.addOne(t, true), nil
 }
 
 // await waits for a task's batch.

@@ -270,6 +270,71 @@ func TestEnqueueIsolatesMalformed(t *testing.T) {
 	}
 }
 
+// A denial fails only the call that caused it, as a whole. The tasks of a request that may have been applied are not sent again.
+func TestEnqueueIsolatesDenied(t *testing.T) {
+	denied := refusal(codes.PermissionDenied, "denied")
+	for name, test := range map[string]struct {
+		refusals []error // for the successive requests with a bad task; the last repeats
+		others   error   // what the calls without a bad task get
+		refused  int32
+	}{
+		"denied":        {[]error{denied}, nil, 3},
+		"invalid token": {[]error{refusal(codes.Unauthenticated, "unauthenticated")}, client.ErrDenied, 1},
+		"proxy":         {[]error{refusal(codes.PermissionDenied, "")}, client.ErrDenied, 1},
+		"in doubt":      {[]error{refusal(codes.Unavailable, "unknown_outcome"), denied}, client.ErrUnknownOutcome, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := startFake(t)
+			arrived, release := make(chan struct{}, 1), make(chan struct{})
+			var refused atomic.Int32
+			f.before = func(r *rowlockv1.EnqueueRequest) error {
+				for _, task := range r.GetTasks() {
+					switch task.GetKind() {
+					case "first":
+						arrived <- struct{}{}
+						<-release
+					case "bad":
+						return test.refusals[min(int(refused.Add(1)), len(test.refusals))-1]
+					}
+				}
+				return nil
+			}
+			c := newClient(t, client.Config{Addrs: []string{f.addr}, InFlight: 1})
+			var calls sync.WaitGroup
+			enqueue := func(want error, kinds ...string) {
+				var tasks []client.NewTask
+				for _, kind := range kinds {
+					tasks = append(tasks, client.NewTask{Args: raw(kind)})
+				}
+				_, err := c.EnqueueMany(t.Context(), tasks)
+				if n := f.count(kinds[0]); !errors.Is(err, want) || n > 1 || (n == 1) != (want == nil) {
+					t.Errorf("%v: got %v and %d tasks, want %v", kinds, err, n, want)
+				}
+			}
+			queued := func(n int) {
+				eventually.True(t, "the calls wait in a batch", func() bool { return client.Waiting(c) == n })
+			}
+			calls.Go(func() { enqueue(nil, "first") })
+			receive(t, arrived)
+			calls.Go(func() { enqueue(test.others, "before") })
+			queued(1)
+			calls.Go(func() { enqueue(client.ErrDenied, "same call", "bad") })
+			queued(3)
+			calls.Go(func() {
+				if _, err := c.Enqueue(t.Context(), raw("after")); !errors.Is(err, test.others) {
+					t.Errorf("the last call got %v, want %v", err, test.others)
+				}
+			})
+			queued(4)
+			close(release)
+			calls.Wait()
+			if n := refused.Load(); n > test.refused {
+				t.Errorf("%d requests were refused, want at most %d", n, test.refused)
+			}
+		})
+	}
+}
+
 // EnqueueMany splits any number of tasks into requests within the servers' limits.
 func TestEnqueueManySplits(t *testing.T) {
 	f := startFake(t)

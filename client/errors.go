@@ -70,6 +70,7 @@ const (
 	reasonLevel             = "feature_level"
 	reasonSecondCluster     = "second_cluster"
 	reasonSilent            = "silent" // set by the client: the server stopped responding
+	reasonDenied            = "denied"
 	reasonTooLarge          = "too_large"
 	reasonStaleToken        = "stale_token"
 	reasonDraining          = "draining"

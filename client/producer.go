@@ -78,14 +78,14 @@ func (p *producer) add(tasks []encoded, placed func(place)) error {
 		return ErrClosed
 	}
 	p.start()
-	for _, t := range tasks {
-		placed(p.addOne(t))
+	for i, t := range tasks {
+		placed(p.addOne(t, i == 0))
 	}
 	return nil
 }
 
 // addOne puts a task into the open batch. The caller holds mu.
-func (p *producer) addOne(t encoded) place {
+func (p *producer) addOne(t encoded, startsCall bool) place {
 	before := p.ready()
 	var last *batch
 	if n := len(p.queue); n > 0 {
@@ -96,6 +96,9 @@ func (p *producer) addOne(t encoded) place {
 		p.queue = append(p.queue, last)
 	}
 	index := last.add(t, len(t))
+	if startsCall && index > 0 {
+		last.calls = append(last.calls, index)
+	}
 	if !before && p.idle > 0 && p.ready() {
 		p.work.Signal()
 	}
@@ -221,7 +224,7 @@ func (p *producer) send() {
 		}
 		b.receipts = make([]Receipt, len(b.tasks))
 		start := time.Now()
-		p.deliver(b, b.name, b.tasks, b.receipts)
+		p.deliver(b, b.name, 0, len(b.tasks))
 		p.mu.Lock()
 		p.finished(time.Since(start))
 		p.mu.Unlock()

@@ -26,6 +26,8 @@ interface Waiting {
 interface Chunk {
   tasks: string[];
   requestId: string | undefined;
+  /** Each task is from a different call. */
+  merged?: boolean;
 }
 
 interface Delivery {
@@ -144,9 +146,8 @@ export class Producer {
   async #fly(list: Waiting[], since: number | undefined): Promise<void> {
     this.#inFlight++;
     const sentAt = performance.now();
-    const { receipts, failure } = await this.#deliver([{ tasks: list.map((w) => w.task), requestId: undefined }], {
-      since,
-    });
+    const chunk = { tasks: list.map((w) => w.task), requestId: undefined, merged: true };
+    const { receipts, failure } = await this.#deliver([chunk], { since });
     const failing = failure && ["unavailable", "unknown_outcome", "overloaded"].includes(failure.code);
     this.#failingSince = failing ? (this.#failingSince ?? sentAt) : undefined;
     list.forEach((w, i) => {
@@ -158,7 +159,10 @@ export class Producer {
     this.#flush();
   }
 
-  /** Sends chunks in order, halving those that are too large or contain a malformed task. It stops at any other error. */
+  /**
+   * Sends chunks in order, halving those that are too large or contain a malformed task, and merged ones that are denied. It stops at any
+   * other error.
+   */
   async #deliver(pending: Chunk[], bounds: Bounds): Promise<Delivery> {
     const receipts: Receipt[] = [];
     const fail = (tasks: string[], error: RowlockError) =>
@@ -166,7 +170,7 @@ export class Producer {
     let failure: RowlockError | undefined;
     let accepted = false;
     for (let chunk = pending.shift(); chunk; chunk = pending.shift()) {
-      const { tasks, requestId } = chunk;
+      const { tasks, requestId, merged = false } = chunk;
       try {
         const list = `[${tasks.join()}]`;
         const { results } = await this.#numbering.enqueue<EnqueueResponse>(
@@ -185,7 +189,7 @@ export class Producer {
         accepted = true;
       } catch (e) {
         const error = e as RowlockError;
-        if (!blamesATask(error, requestId)) {
+        if (!blamesATask(error, requestId) && !(merged && lacksARight(error))) {
           failure = error;
           fail(tasks, error);
           const unknown = error.code === "unknown_outcome";
@@ -201,8 +205,8 @@ export class Producer {
           if (error instanceof ProxyLimitError) this.#maxBytes = Math.min(this.#maxBytes, bytes / 2);
           const middle = tasks.length >> 1;
           pending.unshift(
-            { tasks: tasks.slice(0, middle), requestId: derived(requestId, "<") },
-            { tasks: tasks.slice(middle), requestId: derived(requestId, ">") },
+            { tasks: tasks.slice(0, middle), requestId: derived(requestId, "<"), merged },
+            { tasks: tasks.slice(middle), requestId: derived(requestId, ">"), merged },
           );
         }
       }
@@ -214,6 +218,11 @@ export class Producer {
 /** Reports whether a request was rejected for its size or for a malformed task, so that part of it may succeed. */
 function blamesATask(e: RowlockError, requestId = ""): boolean {
   return e.code === "invalid" && e.reason !== undefined && Buffer.byteLength(requestId) <= MAX_REQUEST_ID;
+}
+
+/** Reports whether a server denied a request of a valid token, and no earlier attempt can have been applied. */
+function lacksARight(e: RowlockError): boolean {
+  return e.code === "denied" && e.reason === "denied";
 }
 
 /** Returns the ID for a part of a request. */

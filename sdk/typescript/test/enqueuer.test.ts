@@ -36,4 +36,13 @@ it("an enqueuer enqueues and sees no other task", async () => {
   );
   await assert.rejects(client.enqueue(send, undefined, { unique: "k", uniqueMode: "replace" }), isDenied);
   await assert.rejects(client.wait(id), isDenied);
+
+  // Concurrent calls share a request, but a denial fails only its own call.
+  const calls = [
+    client.enqueue(send, undefined),
+    client.enqueue(send, undefined, { unique: "k", uniqueMode: "replace" }),
+    client.enqueue(send, undefined),
+  ];
+  const outcomes = (await Promise.allSettled(calls)).map((r) => (r.status === "rejected" ? r.reason.code : "enqueued"));
+  assert.deepEqual(outcomes, ["enqueued", "denied", "enqueued"]);
 });

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { afterEach, describe, it, type TestContext } from "node:test";
-import { Client, type ErrorCode, RowlockError } from "@rowlock/sdk";
+import { Client, type ErrorCode, RowlockError, task } from "@rowlock/sdk";
 import fc from "fast-check";
 import { freePort } from "./server.js";
 
@@ -52,6 +52,25 @@ describe("a call", { timeout: 60_000 }, () => {
     assert.equal((await client.enqueue("x")).id, "0000000000001");
     assert.equal(seen.length, 3);
     assert.equal(new Set(seen.map((s) => s.body.request_id)).size, 1);
+  });
+
+  it("that shares a request is not sent separately if the token is invalid or the outcome is unknown", async () => {
+    for (const [code, ...answers] of [
+      ["denied", refuse(401, "unauthenticated", 16)],
+      ["unknown_outcome", lose, refuse(403, "denied", 7)],
+    ] as const) {
+      const { url, seen } = await serve(...answers);
+      const client = new Client({ addrs: url, logger: null });
+      await Promise.all(["x", "y"].map((kind) => assert.rejects(client.enqueue(kind), is(code))));
+      assert.equal(seen.length, answers.length);
+    }
+  });
+
+  it("with a list of tasks is denied as a whole", async () => {
+    const { url, seen } = await serve(refuse(403, "denied", 7));
+    const client = new Client({ addrs: url, logger: null });
+    await assert.rejects(client.enqueueMany([task("x").of(undefined), task("y").of(undefined)]), is("denied"));
+    assert.equal(seen.length, 1);
   });
 
   it("goes to the next address when a server stops", async () => {
