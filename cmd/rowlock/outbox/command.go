@@ -68,6 +68,10 @@ whether the task exists.`,
 		if o.Timeout < time.Second || o.Timeout > 24*time.Hour {
 			return cli.Usagef("--db-timeout %s: want 1s to 24h", o.Timeout)
 		}
+		if !isPostgres(dsn) {
+			return cli.Usagef("--dsn: this command supports only PostgreSQL: want a postgres:// URL or a key=value string; " +
+				"for SQLite, run the Go package client/outbox/relay in your program")
+		}
 		config, err := cli.PostgresConfig(dsn, "rowlock outbox")
 		if err != nil {
 			return err
@@ -96,6 +100,12 @@ whether the task exists.`,
 		})
 	}
 	return cmd
+}
+
+// isPostgres reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
+func isPostgres(dsn string) bool {
+	start, _, _ := strings.Cut(strings.TrimSpace(dsn), ":")
+	return start == "" || start == "postgres" || start == "postgresql" || strings.Contains(start, "=")
 }
 
 func withExitCode(err error) error {
