@@ -26,8 +26,18 @@ func TestEnqueuerWithTheCommandLineAndTheGoSDK(t *testing.T) {
 	mustRun(t, s.API, "token", "create", "web", "--role", "enqueuer", "--queues", "mail", "--out", file("web"), admin)
 
 	id := strings.TrimSpace(mustRun(t, s.API, "enqueue", "mail", "--unique-key", "k", web))
-	if out := mustRun(t, s.API, "enqueue", "mail", "--unique-key", "k", "--unique-mode", "return", web); strings.Contains(out, id) {
-		t.Errorf("a duplicate printed %q", out)
+	for _, test := range []struct {
+		command, want string
+		code          int
+	}{
+		{"enqueue mail --unique-key k --unique-mode return", "No task was enqueued: the unique key is in use", 0},
+		{"enqueue mail --unique-key k --unique-mode return --wait", "cannot wait: the unique key is in use", cli.ExitRefused},
+		{"task cancel " + id, "web may not call CancelTasks: that requires the producer role", cli.ExitRefused},
+	} {
+		code, stdout, stderr := run(t, s.API, append(strings.Fields(test.command), web)...)
+		if code != test.code || stdout != "" || !strings.Contains(stderr, test.want) {
+			t.Errorf("%s: exit code %d, output %q: %s", test.command, code, stdout, stderr)
+		}
 	}
 	if err := os.WriteFile(file("tasks.jsonl"), []byte("{}\n{}\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"strings"
 
@@ -144,7 +145,11 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 			return nil, forbidden(p, r.action, "the cluster")
 		}
 	default:
-		if len(p.methodRight(r).Patterns) == 0 {
+		switch {
+		case len(p.methodRight(r).Patterns) > 0:
+		case r.action == Produce: // described as enqueueing, which an enqueuer may do
+			return nil, denied("%s may not call %s: that requires the %s role", p.Name, path.Base(method), Producer)
+		default:
 			return nil, forbidden(p, r.action, "any queue")
 		}
 	}

@@ -121,6 +121,16 @@ func enqueueOne(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 	if !result.GetExisting() {
 		p.TellPast("at", t.GetRunAt(), "the task runs immediately")
 	}
+	if result.GetExisting() && result.GetTaskId() == "" {
+		const hidden = "the unique key is in use by a task that this token may not see"
+		if call.Wait {
+			return cli.Exitf(cli.ExitRefused, "cannot wait: %s without the viewer role; no task was enqueued", hidden)
+		}
+		if out.People() {
+			fmt.Fprintf(p.Stderr, "No task was enqueued: %s.\n", hidden)
+			return nil
+		}
+	}
 	if out.People() {
 		if _, err := fmt.Fprintln(p.Stdout, result.GetTaskId()); err != nil {
 			return err

@@ -72,6 +72,8 @@ class Receipt(Generic[R]):
     def _of(self) -> Client:
         if self.error is not None:
             raise self.error
+        if self.existing and not self.id:
+            raise errors.DeniedError("the unique key is in use by a task that this token may not see without the viewer role")
         return self._client or default_client()
 
     def state(self) -> State:

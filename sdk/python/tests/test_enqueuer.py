@@ -26,6 +26,8 @@ class Enqueuer(unittest.TestCase):
             self.assertEqual(admin.get(receipt.id).state, "pending")
             duplicate = client.enqueue("x", unique="k", unique_mode="return")
             self.assertEqual((duplicate.id, duplicate.existing), ("", True))
+            with self.assertRaisesRegex(DeniedError, "unique key"):
+                duplicate.result()
             with self.assertRaises(ConflictError) as refusal:
                 client.enqueue("x", unique="k")
             self.assertEqual(refusal.exception.existing_id, "")
