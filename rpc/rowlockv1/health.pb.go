@@ -412,10 +412,10 @@ type QueueHealth struct {
 	// Why that task is not running, as a Reason code of ExplainTask, such as no_worker_for_kind, no_capable_worker or singleton.
 	// It is handler_unreached if the task cannot reach its handler.
 	Code string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
-	// Text if three or more attempts have failed since the last success, and the first is over 15 minutes old. Like hung_warning,
+	// Set if three or more attempts have failed since the last success, and the first is over 15 minutes old. Like hung_warning,
 	// it does not affect the verdict, and its wording may change. It requires feature level 10.
 	FailingWarning string `protobuf:"bytes,6,opt,name=failing_warning,json=failingWarning,proto3" json:"failing_warning,omitempty"`
-	// Text if tasks are due, and every running task has no timeout and has run for 30 minutes without a step or progress.
+	// Set if tasks are due, and every running task has no timeout and has run for 30 minutes without a step or progress.
 	HungWarning   string `protobuf:"bytes,7,opt,name=hung_warning,json=hungWarning,proto3" json:"hung_warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1902,7 +1902,7 @@ type TriggerScheduleResponse struct {
 	BatchId    string `protobuf:"bytes,4,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed *bool `protobuf:"varint,5,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
-	// The recent runs that still have a dead letter, oldest first. A trigger runs for the current time, so it leaves their work undone.
+	// The recent runs that still have a dead letter, oldest first. A trigger runs for the current time, and does not retry them.
 	FailedRuns    []*FailedRun `protobuf:"bytes,6,rep,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

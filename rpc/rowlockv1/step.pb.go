@@ -482,7 +482,7 @@ type JournalWriteResult struct {
 	// Memory is nearly full. The write succeeded, but the worker must start no further step: it snoozes the task for this long instead.
 	PauseSeconds float64 `protobuf:"fixed64,7,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
 	// LeasedTask.attempts_left after this write. Only a write with forget can lower it, so ignore a lower number from any other write: its
-	// response was overtaken. Set from feature level 10.
+	// response arrived out of order. Set from feature level 10.
 	AttemptsLeft  *uint32 `protobuf:"varint,8,opt,name=attempts_left,json=attemptsLeft,proto3,oneof" json:"attempts_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

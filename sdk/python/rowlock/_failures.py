@@ -63,7 +63,7 @@ def decode(member: Member, response: Response) -> Any:
     # Proxies have JSON errors too, with fields of the same names.
     if isinstance(message, dict) and message.get("code") in range(1, 17) and isinstance(message.get("status"), str):
         e = errors.from_status(message, retry_after=retry_after)
-        rejected = e.status in _REJECTED or e.reason in ("not_leader", "stopping", "feature_level", *FORGOTTEN)
+        rejected = e.status in _REJECTED or e.reason in ("not_leader", "stopping", "feature_level", "second_cluster", *FORGOTTEN)
         details = message.get("details")
         raise Failure(e, uncertain=not rejected, stay=isinstance(details, dict) and details.get("retry") == "here")
     raise of_proxy(member, response.status, response.body, retry_after)

@@ -62,7 +62,7 @@ export function decode(member: Member, response: Response): object | Failure {
   const { code = 0, status, reason = "" } = message;
   if (!Number.isInteger(code) || code < 1 || code > 16 || typeof status !== "string") return ofProxy(member, response);
   const error = errorOf(message, { retryAfter: response.retryAfter });
-  const rejected = ["not_leader", "stopping", "feature_level"].includes(reason);
+  const rejected = ["not_leader", "stopping", "feature_level", "second_cluster"].includes(reason);
   const uncertain = error.code === "internal" || (error.code === "unavailable" && !rejected);
   return new Failure(error, "api", uncertain, message.details?.retry === "here");
 }

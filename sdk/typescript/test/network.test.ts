@@ -178,7 +178,8 @@ describe("a call", { timeout: 60_000 }, () => {
     const outcome = async (answer: (res: ServerResponse) => void): Promise<Client> =>
       new Client({ addrs: (await serve(answer)).url, logger: null, retryFor: "50ms" });
     await assert.rejects((await outcome(lose)).enqueue("x"), is("unknown_outcome"));
-    await assert.rejects((await outcome(refuse(503, "not_leader", 14))).enqueue("x"), is("unavailable"));
+    for (const reason of ["not_leader", "second_cluster"])
+      await assert.rejects((await outcome(refuse(503, reason, 14))).enqueue("x"), is("unavailable"));
     await assert.rejects((await outcome(refuse(429, "no_space", 8))).enqueue("x"), is("no_space"));
     const nobody = new Client({ addrs: `127.0.0.1:${await freePort()}`, logger: null, retryFor: "50ms" });
     await assert.rejects(nobody.enqueue("x"), is("unavailable"));
