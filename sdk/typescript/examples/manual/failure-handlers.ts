@@ -5,7 +5,7 @@ import { Client, failureHandler, task } from "@rowlock/sdk";
 
 // #region handler
 const chargeFailed = failureHandler("charge_failed", (order: number, { failure }) => {
-  console.log(`order ${order} was not charged: ${failure.reason}: ${failure.error}`);
+  console.log(`order ${order} was not charged: ${failure.reason}: ${failure.error ?? ""}`);
 });
 
 const charge = task("charge", { maxAttempts: 1, onFailure: chargeFailed }, (order: number) => {
