@@ -213,7 +213,7 @@ func TestClientTasksRoundTrip(t *testing.T) {
 			client.Timeout(time.Minute), client.TTL(time.Hour), client.Debounce("k", time.Second, time.Minute), client.FairKey("f"),
 			client.Label("a", "b"), client.TraceContext("00-1-2-01"), client.Backoff(client.BackoffPolicy{Initial: time.Second, Multiplier: 1.5}),
 			client.DependsOn("0000000000001"), client.Ordered("s"), client.Require("disk", "fast"), client.DependsOnEnd("0000000000002"),
-			client.CancelOnParentFailure(), client.InBatch("0000000000003"),
+			client.CancelOnParentFailure(), client.InBatch("0000000000003"), client.OnFinalFailure("failed", "ops"),
 		}},
 		{Args: client.Raw("bytes", []byte{0, 255}), Options: []client.Option{
 			client.RunAt(time.Unix(1_900_000_000, 123_456_000)), client.Unique("u"), client.UniqueMode(client.Return), client.UniqueFor(time.Hour), client.Sticky("y"),
