@@ -389,7 +389,7 @@ func TestAcknowledgeSchedule(t *testing.T) {
 	fail()
 	s.visit(t, "#/schedules")
 	s.click(t, "Acknowledge payroll")
-	s.see(t, "until its next failure")
+	s.see(t, "until its next problem")
 	fail()
 	s.confirm(t, "Acknowledge")
 	s.see(t, "has a newer problem")
