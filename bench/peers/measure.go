@@ -32,13 +32,12 @@ const (
 
 // measureBase measures baseColumns, each on a separate queue. Pick-up latency comes first, while the servers are still idle.
 func measureBase(ctx context.Context, s system, each time.Duration, f figures) error {
-	times, err := pickup(ctx, s, 3*each)
+	err := measurePickup(ctx, s, each, f)
 	works := !errors.Is(err, errNoWorkers)
 	if works {
 		if err != nil {
 			return fmt.Errorf("pick-up: %w", err)
 		}
-		f[pickupP50], f[pickupP99] = times.P50, times.P99
 		if f[lifecycle], err = produceAndConsume(ctx, s, each); err != nil {
 			return fmt.Errorf("produce and consume: %w", err)
 		}
@@ -225,6 +224,16 @@ func awaitArrival(ctx context.Context, l *ledger) error {
 			return fmt.Errorf("%w: %d were acknowledged, and %d ran", context.Cause(ctx), l.acked.Load(), l.ran.Load())
 		}
 	}
+	return nil
+}
+
+// measurePickup measures the pick-up latency for the given time, or for as long as its 99th percentile needs.
+func measurePickup(ctx context.Context, s system, each time.Duration, f figures) error {
+	times, err := pickup(ctx, s, max(each, loadgen.TailSamples*time.Second/pickupRate))
+	if err != nil {
+		return err
+	}
+	f[pickupP50], f[pickupP99] = times.P50, times.P99
 	return nil
 }
 

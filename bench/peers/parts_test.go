@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -143,6 +144,31 @@ func TestBypassedDelayFailsTheRun(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "does not pass through the delay") {
 		t.Errorf("got %v, want an error about the bypassed delay", err)
 	}
+}
+
+func TestOneStallDoesNotDecideThePickupP99(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, f := stalling{instant{faulty{tasks: make(chan string, 1000)}}}, figures{}
+		if err := measurePickup(t.Context(), s, defaultServerTime, f); err != nil {
+			t.Fatal(err)
+		}
+		if got, ok := f[pickupP99]; !ok || got != 0 {
+			t.Errorf("got a p99 of %v ms (measured: %v), want 0", got, ok)
+		}
+	})
+}
+
+// stalling is a system whose worker pauses once, for the time of 20 tasks.
+type stalling struct{ instant }
+
+func (s stalling) work(ctx context.Context, queue string, handle func(string)) error {
+	handled := 0
+	return s.instant.work(ctx, queue, func(task string) {
+		if handled++; handled == 2*pickupWarmUp {
+			time.Sleep(20 * time.Second / pickupRate)
+		}
+		handle(task)
+	})
 }
 
 // instant is a system that acknowledges immediately, and delivers only the tasks of the pick-up measurement.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/bench/internal/page"
+	"github.com/rowlock/rowlock/internal/loadgen"
 )
 
 // section is a table of bench/README.md.
@@ -63,7 +64,7 @@ var sections = []section{
 			{"Restart", "backlog.restart_seconds", seconds},
 			{"Throughput relative to a backlog of 10,000", "backlog.many_to_few", percent},
 		}},
-		{"rowlock bench fairness --duration 5s", 1, []figure{
+		{"rowlock bench fairness --duration 30s", 1, []figure{
 			{"Another tenant's pick-up, p50", "fairness.pickup_ms.p50", millis},
 			{"Another tenant's pick-up, p99", "fairness.pickup_ms.p99", millis},
 		}},
@@ -168,13 +169,27 @@ func (m measurement) rows(reports [][]byte) (string, error) {
 		values := make([]float64, len(reports))
 		for i, report := range reports {
 			var err error
-			if values[i], err = numberAt(report, f.path); err != nil {
+			if values[i], err = f.read(report); err != nil {
 				return "", err
 			}
 		}
 		fmt.Fprintf(&out, "| %s | "+f.unit.format+" |\n", f.label, median(values)/f.unit.divisor)
 	}
 	return out.String(), nil
+}
+
+// read returns the figure's value in a report. It refuses a 99th percentile of too few samples.
+func (f figure) read(report []byte) (float64, error) {
+	if parent, ok := strings.CutSuffix(f.path, ".p99"); ok {
+		samples, err := numberAt(report, parent+".count")
+		if err != nil {
+			return 0, err
+		}
+		if samples < loadgen.TailSamples {
+			return 0, fmt.Errorf("%s rests on %.0f samples, and needs %d: measure for longer", f.path, samples, loadgen.TailSamples)
+		}
+	}
+	return numberAt(report, f.path)
 }
 
 func numberAt(report []byte, path string) (float64, error) {

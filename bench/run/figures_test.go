@@ -17,6 +17,17 @@ func TestRowsShowTheMedianAndRejectMissingFigures(t *testing.T) {
 	}
 }
 
+func TestRowsRejectAP99OfFewSamples(t *testing.T) {
+	m := measurement{figures: []figure{{"Tail", "a.p99", millis}}}
+	if got, err := m.rows([][]byte{[]byte(`{"a":{"p99":2,"count":2999}}`)}); err == nil {
+		t.Errorf("got %q for 2,999 samples, want an error", got)
+	}
+	got, err := m.rows([][]byte{[]byte(`{"a":{"p99":2,"count":3000}}`)})
+	if want := "| Tail | 2.0 ms |\n"; err != nil || got != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
 func TestPagesListEveryCommandAndFigure(t *testing.T) {
 	wantText := func(file, want string) {
 		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), want) {

@@ -66,6 +66,9 @@ type BacklogReport struct {
 	OperationsEach int     `json:"operations_each"`
 }
 
+// TailSamples is the fewest samples that a published 99th percentile rests on. With a few hundred, a single stall decides it.
+const TailSamples = 3000
+
 // Percentiles summarizes durations in milliseconds.
 type Percentiles struct {
 	P50   float64 `json:"p50"`
