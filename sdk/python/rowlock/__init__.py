@@ -57,7 +57,7 @@ from rowlock.hooks import after_enqueue, around_task, before_enqueue
 from rowlock.operations import Canary
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
-from rowlock.records import Event, Failure, FailureHandler, SignalReceipt, StepInfo, TaskInfo
+from rowlock.records import Event, Failure, FailureHandler, SignalReceipt, StepInfo, StreamEvent, TaskInfo
 from rowlock.running import Parent, RunningTask, current_task
 from rowlock.tasks import Task, task
 from rowlock.watch import Watch
@@ -128,6 +128,7 @@ __all__ = [
     "StepInfo",
     "StepTimeout",
     "Stopped",
+    "StreamEvent",
     "Suspended",
     "Task",
     "TaskCancelled",

@@ -113,10 +113,22 @@ async def run(transport: Transport, plan: Plan[T], long_poll: bool, until: float
     try:
         # Time in the queue counts towards retry_for only while no server responds.
         spent = time.monotonic() - max(queued_at, transport.route.reached_at) if transport.route.failures else 0.0
+        return await _drive(transport, pool.session, plan, spent)
+    finally:
+        slot.release()
+
+
+async def run_unqueued(transport: Transport, plan: Plan[T]) -> T:
+    """Like `run`, for the reader of a stream, which would fall behind while it waited for a connection."""
+    return await _drive(transport, (await _pool()).session, plan, 0.0)
+
+
+async def _drive(transport: Transport, session: aiohttp.ClientSession, plan: Plan[T], spent: float) -> T:
+    try:
         request = next(plan)
         while True:
             try:
-                message = await _call(transport, pool.session, request, spent)
+                message = await _call(transport, session, request, spent)
             except errors.RowlockError as e:
                 request = plan.throw(e)
             else:
@@ -126,7 +138,6 @@ async def run(transport: Transport, plan: Plan[T], long_poll: bool, until: float
         result: T = end.value
         return result
     finally:
-        slot.release()
         plan.close()
 
 

@@ -22,6 +22,9 @@ from rowlock.errors import RetryAfter, Snooze
 step_limit: ContextVar[Limit | None] = ContextVar("rowlock_step_limit", default=None)
 """That of the step whose function is running."""
 
+step_stream: ContextVar[StepStream | None] = ContextVar("rowlock_step_stream", default=None)
+"""That of the step whose function is running, if its worker sends streams."""
+
 ARGUMENT_WAIT = 3600.0
 """For how many seconds in a row a task with an unknown argument is postponed before an attempt fails."""
 
@@ -36,6 +39,14 @@ class Listener(Protocol):
     def on_stop(self) -> None: ...
 
 
+class StepStream(Protocol):
+    """Takes the text of one call of a step's function, and ignores it after `end`."""
+
+    def write(self, text: str) -> None: ...
+
+    def end(self) -> None: ...
+
+
 class Control:
     """Stops a handler, and connects it to the worker or the double that runs it."""
 
@@ -47,6 +58,7 @@ class Control:
         self.tell_stop: Callable[[], object] | None = None
         self.note: Callable[[int, str], None] | None = None
         self.out: Callable[[str], object] | None = None
+        self.open_stream: Callable[[str, int], StepStream] | None = None  # takes a step's name and iteration
         self.store: Store | None = None
         self.lease: Message = {}  # the leased task of the API
         self.baggage: dict[str, str] = {}  # decoded headers, which stay out of `labels` because handlers may copy those
@@ -108,7 +120,7 @@ class Control:
 
     def disconnect(self) -> None:
         """Drop the references to the worker, after the attempt."""
-        self.out = self.note = self.tell_stop = self.store = self.journal = self.branches = None
+        self.out = self.open_stream = self.note = self.tell_stop = self.store = self.journal = self.branches = None
         self.on_step_retry, self.on_earlier_errors = (), None
 
 

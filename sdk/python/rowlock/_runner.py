@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
 
-from rowlock import _django, _text, _trace, errors, outcome, records
+from rowlock import _django, _stream_sender, _text, _trace, errors, outcome, records
 from rowlock._attempt import Attempt
 from rowlock._control import control, is_last_attempt, wait_for_worker
 from rowlock._dispatcher import Settings
@@ -136,6 +136,7 @@ class Runner:
         self._new: list[Attempt] = []
         self._overdue: dict[str, Attempt] = {}
         self._output: Output | None = None
+        self._streams: _stream_sender.StreamSender | None = None
         self._store = Store(app.client, app.step_as_run, self._decrypt)
         self.lend_thread = self._threads.lend_thread
 
@@ -148,6 +149,7 @@ class Runner:
             raise
         if self._app.send_output:
             self._output = Output(self._app.client)
+            self._streams = _stream_sender.StreamSender(self._app.client)
             capture_logs()
         return self
 
@@ -159,6 +161,8 @@ class Runner:
                 log.exception("a stop hook failed")
         if self._output is not None:
             self._output.close()
+        if self._streams is not None:
+            self._streams.close()
         self._store.close()
         self._threads.close()
         self._async.close()
@@ -179,6 +183,8 @@ class Runner:
         state.note, state.expects_deploys = partial(self._progress, token), self._app.expects_deploys
         if self._output is not None:
             state.out = partial(self._output.write, running)
+        if self._streams is not None and message.get("feature_level", 0) >= _stream_sender.LEVEL:
+            state.open_stream = self._streams.opener(running)
         if (report := self._app.on_failure) is not None:
             state.on_step_retry += (lambda error, _: report(running, error),)
         self._new.append(attempt)

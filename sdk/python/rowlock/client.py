@@ -12,7 +12,7 @@ import os
 import time
 import uuid
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, get_args
 from urllib.parse import quote
 
@@ -21,13 +21,14 @@ from rowlock._changes import Changes
 from rowlock._options import delay_seconds
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer, derived
+from rowlock._stream_reader import StreamReader
 from rowlock.batches import Batches
 from rowlock.errors import Duration
 from rowlock.keyring import Codec, Keyring
 from rowlock.operations import Operations
 from rowlock.options import NewTask, TaskOptions, report_ignored, timestamp
 from rowlock.queues import Queues
-from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, TaskChange, TaskInfo, WorkerInfo
+from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, StreamEvent, TaskChange, TaskInfo, WorkerInfo
 from rowlock.schedules import Schedules
 from rowlock.watch import Watch
 from rowlock.workflows import Workflows
@@ -685,6 +686,27 @@ class Client:
             return dataclasses.replace(step, value=self.codec.decode(subject, step.value)) if step.value else step
         except (errors.RowlockError, errors.Permanent):
             return step  # leave it encoded
+
+    def stream(self, task_id: str, step: str, *, after: str = "") -> Generator[StreamEvent, None, None]:
+        """Iterate over the text that a step streams, from its start or from the position `after`, and finally its result.
+
+        It waits for a step that has not started, and reconnects for as long as the servers are unavailable. If no result will come,
+        it raises `StateError` with the reason step_failed, step_cancelled, step_forgotten, task_ended or value_omitted.
+        """
+        reader = StreamReader(self.codec, f"/v1/tasks/{_part(task_id)}", step, after)
+        while not reader.ended:
+            yield from _plan.run(self._caller, reader.read())
+            time.sleep(reader.pause)
+
+    async def astream(self, task_id: str, step: str, *, after: str = "") -> AsyncGenerator[StreamEvent, None]:
+        """Like `stream`, for asyncio. Each reader has a connection of its own."""
+        from rowlock import _aio
+
+        reader, transport = StreamReader(self.codec, f"/v1/tasks/{_part(task_id)}", step, after), _api.transport_of(self)
+        while not reader.ended:
+            for event in await (_aio.run_unqueued(transport, reader.read()) if transport else self._arun(reader.read())):
+                yield event
+            await asyncio.sleep(reader.pause)
 
     def retry_from_step(self, task_id: str, name: str, *, request_id: str | None = None) -> TaskChange:
         """Remove an entry and all later ones from a task's journal, and retry it. A finished task is enqueued again as `new_id`."""

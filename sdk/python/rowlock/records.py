@@ -224,6 +224,19 @@ class StepInfo:
 
 
 @dataclass(frozen=True)
+class StreamEvent:
+    """A change to the text of a step's stream."""
+
+    type: Literal["text", "restart", "result"]
+    """Append `text`; discard the text, because the step starts over; or replace it with `result`, which is the last event."""
+    position: str = ""
+    """To resume after this event, pass it as `after`."""
+    text: str = ""
+    result: StepInfo | None = None
+    """The recorded step, whose `decode` returns its value."""
+
+
+@dataclass(frozen=True)
 class SignalReceipt:
     """The result of sending a signal."""
 

@@ -25,7 +25,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
 from rowlock import _django, _hooks, errors, records, tasks
-from rowlock._control import control
+from rowlock._control import control, step_stream
 from rowlock._http import Message
 from rowlock._steps import candidates, execution, patches, races
 from rowlock._steps.checkpoints import CatchUp, HeldSave, Saves
@@ -50,7 +50,7 @@ __all__ = [
     "aall", "acandidate", "acheckpoint", "afirst", "all", "anow", "apatched", "areceive", "arun", "asignal", "asleep",
     "asleep_until", "aspawn", "aspawn_many", "astep", "atimer", "atimer_until", "await_signal", "candidate", "checkpoint", "first",
     "idempotency_key", "now", "patched", "receive", "run", "shield", "signal", "sleep", "sleep_until", "spawn", "spawn_many",
-    "step", "timer", "timer_until", "wait",
+    "step", "stream", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -172,6 +172,18 @@ def idempotency_key(name: str) -> str:
     """
     state = control(running := current_task())
     return f"{running.id}/{name}" if state.store is None and state.journal is None else current_journal().key(name)
+
+
+def stream(text: str | None) -> None:
+    """In a step's function, append text to the preview that `Client.stream` reads. The step's result replaces it.
+
+    It never blocks, so async functions call it too. It does nothing for None, or outside a step's function. A thread that the
+    function starts needs a copy of its context, which `asyncio.to_thread` and `contextvars.copy_context().run` provide.
+    """
+    if text is not None and not isinstance(text, str):
+        raise TypeError(f"stream takes a str, not {type(text).__name__}")
+    if text and (current := step_stream.get()):
+        current.write(text)
 
 
 def patched(name: str) -> bool:

@@ -79,7 +79,7 @@ class Worker:
         - `until_empty`: exit when no task that it could run is pending. `max_tasks`: exit after this many tasks.
         - `heartbeat_process`: start a helper process that keeps the leases while a handler holds the interpreter lock.
         - `refuse_plain`: dead-letter tasks whose payload is not encrypted.
-        - `send_output`: send what handlers log and write to the servers, for `rowlock task logs`.
+        - `send_output`: send what handlers log and write to the servers, for `rowlock task logs`, and what steps stream.
         - `middleware`: context managers, sync or async, around each handler, such as `lambda task: database.session()`.
         - `on_start`, `on_stop`: functions, sync or async, that each process calls before its first task and after its last.
         - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before `Stopped` is raised in it.

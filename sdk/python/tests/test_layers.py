@@ -13,10 +13,10 @@ LAYERS = {
     "values": "_fork _options _switches _text _threads _validation _values* _version errors keyring options records",
     "transport": "_aio _api _changes _config _failures _http _lease _member _plan _producer _retry _wire",
     "attempt": "_control _django _hooks _interrupt _steps* _trace hooks logs running",
-    "client": "batches client operations outbox queues schedules watch workflows",
+    "client": "_stream_reader batches client operations outbox queues schedules watch workflows",
     "tasks": "_attempt _kinds discovery failure_handlers outcome periodic steps tasks",
     "worker": """_channel _dispatcher _exchange _health _heartbeat_process _in_process _launch _loop _output _pool _runner _session
-        _signals _subprocesses _supervisor _template worker""",
+        _signals _stream_sender _subprocesses _supervisor _template worker""",
     "testing": "_dev_server _eager _handler_errors _memory* testing",
     "entry points": "__init__ __main__ _app _child django* pytest_plugin sentry testserver",
 }

@@ -41,6 +41,7 @@ import {
   sendSignal,
 } from "./steps/messages.js";
 import type { Entry, Page } from "./steps/store.js";
+import { readStream, type StreamEvent } from "./steps/stream-reader.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import {
   CALL_OPTIONS,
@@ -127,6 +128,7 @@ const checkWait = optionCheck("wait", { signal: true, timeout: true });
 const checkLeft = optionCheck("waitUntilLeft", { signal: true, timeout: true });
 const checkResult = optionCheck("result", { signal: true, timeout: true, type: true });
 const checkOutput = optionCheck("output", { attempt: true, follow: true, signal: true });
+const checkStream = optionCheck("stream", { after: true, signal: true });
 const checkSteps = optionCheck("steps", { omitValues: true, signal: true });
 const checkCheckpoint = optionCheck("waitForCheckpoint", { after: true, signal: true, timeout: true });
 const checkCancel = optionCheck("cancel", { ...CALL_OPTIONS, grace: true });
@@ -567,6 +569,20 @@ export class Client {
       for (const entry of journal?.entries ?? []) list.push(await stepInfo(this.codec, entry));
       if (!journal?.more) return list;
     }
+  }
+
+  /**
+   * Reads the text that a step streams, from its start or from the position `after`, and finally its result. It waits for a step that has
+   * not started, reconnects for as long as the servers are unavailable, and ends when `signal` is aborted. If no result will come, it
+   * throws `state` with the reason `step_failed`, `step_cancelled`, `step_forgotten`, `task_ended` or `value_omitted`.
+   */
+  stream<Value = unknown>(
+    id: TaskRef,
+    step: string,
+    options: { after?: string | undefined; signal?: AbortSignal | undefined } = {},
+  ): AsyncGenerator<StreamEvent<Value>, void, undefined> {
+    checkStream(options, this.link.logger);
+    return readStream(this, idOf(id), step, options) as AsyncGenerator<StreamEvent<Value>, void, undefined>;
   }
 
   /** Removes a step and all later ones from a task's journal, and retries the task. A finished task is enqueued again as `newId`. */

@@ -50,6 +50,7 @@ export type { StepInfo } from "./steps/info.js";
 export type { Recipient, SendOptions, SendReceipt } from "./steps/messages.js";
 export type { RunOptions, StepOptions } from "./steps/options.js";
 export { type SignalOptions, type Steps, steps } from "./steps/steps.js";
+export type { StreamEvent } from "./steps/stream-reader.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
 export type { StandardSchema } from "./values/schema.js";
 export type { TaskEvent, WatchQuery } from "./watch.js";

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from rowlock import _django, _trace, errors
-from rowlock._control import step_limit
+from rowlock._control import step_limit, step_stream
 from rowlock._http import Message
 from rowlock._steps import deprecated, details, drivers, failures, retries, stacks
 from rowlock._steps.branches import in_step
@@ -260,7 +260,7 @@ class Step:
             journal.failures.unrecorded[name] = [f for f in journal.failures.undecided.values() if f.deprecated]
         try:
             try:
-                with _trace.step_span(journal.running, name):
+                with _trace.step_span(journal.running, name), self._streaming():
                     yield limit
             finally:
                 in_step.reset(tokens[0])
@@ -283,6 +283,19 @@ class Step:
                 journal.failures.add(self._failure(e))
             journal.release("step", name)
             raise
+
+    @contextmanager
+    def _streaming(self) -> Iterator[None]:
+        """Let the function stream text until it ends or is abandoned."""
+        open_stream = self._journal.control.open_stream
+        stream = open_stream(self._name, self._journal.iteration(self._name)) if open_stream else None
+        token = step_stream.set(stream)
+        try:
+            yield
+        finally:
+            if stream:
+                stream.end()
+            step_stream.reset(token)
 
     def _failure(self, error: BaseException) -> Failure:
         detail = (failures if self._is_run else details).encode(error)  # now, because the handler may change the error

@@ -283,9 +283,13 @@ class Journal(JournalState):
         """Return the idempotency key of a step."""
         if self._page is not None and self._lease.get("restarted"):  # the lease's iterations are out of date
             drivers.run(self.load())
-        with self.lock:
-            iteration = max((n for prefix, n in self._iterations.items() if name.startswith(prefix)), default=0)
+        iteration = self.iteration(name)
         return f"{self._lease.get('key_prefix') or self.running.id}{f'.{iteration}' if iteration else ''}/{name}"
+
+    def iteration(self, name: str) -> int:
+        """Return the iteration of a name, which rises whenever a checkpoint forgets it."""
+        with self.lock:
+            return max((n for prefix, n in self._iterations.items() if name.startswith(prefix)), default=0)
 
     # Graceful cancellation
 

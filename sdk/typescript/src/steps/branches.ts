@@ -16,6 +16,8 @@ export interface StepZone {
   flow: object | undefined;
   readonly name: string;
   signal(): AbortSignal;
+  /** Absent if the worker uses a copy of this package from before streams. */
+  readonly stream?: ((text: string) => void) | undefined;
 }
 
 /** Where a promise was created. Its stack is formatted only if the promise is still awaited when the handler waits. */

@@ -1,6 +1,6 @@
 import { RowlockError } from "../errors.js";
 import { currentTask, type RunningTask, surroundingsOf } from "../worker/running.js";
-import { Branches, retainZones, zone } from "./branches.js";
+import { Branches, retainZones, type StepZone, zone } from "./branches.js";
 import { Suspended } from "./errors.js";
 import { Flow, type FlowOwner } from "./flow.js";
 import { Replay } from "./replay.js";
@@ -110,6 +110,11 @@ function stepsOf({ entries = [] }: Page): string[] {
 /** Returns the flow of the task whose handler is calling. */
 export function flowOf(): Flow {
   return scopeOf(currentTask()).start();
+}
+
+/** Returns the call of a step's function that the calling code is part of, if any. */
+export function currentStep(): StepZone | undefined {
+  return (currentTask() as { [SCOPE]?: Scope } | undefined)?.[SCOPE]?.flow?.step;
 }
 
 /** Returns the scope of a running task. */

@@ -2,7 +2,7 @@ import { afterHandlerTime, performance } from "../clock.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import { chainOf, failed, isUnexpected, Permanent, traceOf } from "../worker/outcome.js";
-import { surroundingsOf } from "../worker/running.js";
+import { type StepStream, surroundingsOf } from "../worker/running.js";
 import { isAbort } from "./deprecated.js";
 import { decodeError, encodeError } from "./error-detail.js";
 import { decodeFailure, encodeFailure, finalFailure, StepFailed, StepTimeout, TaskCancelled } from "./errors.js";
@@ -148,6 +148,7 @@ class StepCall {
           await this.#yield();
         const start = performance.now();
         const failuresBefore = flow.failures.count;
+        const stream = lazyStream(flow, name);
         let result: unknown;
         try {
           this.lost?.throwIfAborted();
@@ -155,8 +156,9 @@ class StepCall {
           if (failuresBefore > 0) flow.failures.followers.add(name);
           this.#isRunning = true;
           journal.store.noteStep();
-          result = await this.#unlessLost(this.#call(policy));
+          result = await this.#unlessLost(this.#call(policy, stream));
         } catch (e) {
+          stream.end();
           this.#isRunning = false;
           this.lost?.throwIfAborted();
           const isAborted = signal?.aborted || (!this.isRun && flow.failures.count > failuresBefore && isAbort(e));
@@ -164,6 +166,7 @@ class StepCall {
           this.#stop = this.#signal = undefined;
           continue;
         }
+        stream.end();
         this.#isRunning = false;
         const value = journal.encode("step", name, result);
         const entry = await this.#record({ value, seconds: secondsSince(start) });
@@ -205,7 +208,7 @@ class StepCall {
   }
 
   /** Calls the function, and abandons it at its timeout. */
-  #call({ timeout, retries }: StepPolicy): Promise<unknown> {
+  #call({ timeout, retries }: StepPolicy, stream: StepStream): Promise<unknown> {
     const { flow, name } = this;
     const margin = Math.min(flow.owner.task.timeout / 10, MAX_MARGIN);
     const left = retries ? this.#journal.store.deadline - margin - performance.now() : Infinity;
@@ -215,7 +218,9 @@ class StepCall {
       this.#signal ??= AbortSignal.any(signals.flat());
       return this.#signal;
     };
-    const call = flow.call(name, signal, () => this.fn(keyOf(flow, this.options.keyName ?? name)));
+    const call = flow.call({ name, signal, stream: stream.write }, () =>
+      this.fn(keyOf(flow, this.options.keyName ?? name)),
+    );
     if (limit > LONGEST_TIMER) return call;
     return new Promise((resolve, reject) => {
       const cancel = afterHandlerTime(limit, () => {
@@ -298,6 +303,24 @@ class StepCall {
     this.flow.failures.add(this.name, error, write);
     throw error;
   }
+}
+
+/** Returns the stream of one call of a step's function. It is opened by its first text, because most steps have none. */
+function lazyStream({ journal, owner }: Flow, name: string): StepStream {
+  const iteration = journal.iteration(name);
+  let opened: StepStream | undefined;
+  let hasEnded = false;
+  return {
+    write(text) {
+      if (hasEnded) return;
+      opened ??= surroundingsOf(owner.task).stream?.(name, iteration);
+      opened?.write(text);
+    },
+    end() {
+      hasEnded = true;
+      opened?.end();
+    },
+  };
 }
 
 function secondsSince(start: number): number {

@@ -16,7 +16,7 @@ import { type Child, EntryHandle, type Handle, type Handles, type Results, type 
 import { isOpen, Postponed } from "./journal.js";
 import type { RunOptions, StepOptions } from "./options.js";
 import { patched } from "./patch.js";
-import { flowOf } from "./scope.js";
+import { currentStep, flowOf } from "./scope.js";
 import { keyOf, now, step } from "./step.js";
 import { type Entry, RETRY_SUFFIX, type StepKind, type Write } from "./store.js";
 
@@ -62,6 +62,11 @@ export interface Steps {
   idempotencyKey(name: string): string;
   /** In a step's function, returns a signal that is aborted by the step's `timeout` or `signal`, a cancellation, or the task's signal. */
   abortSignal(): AbortSignal;
+  /**
+   * In a step's function, appends text to the preview that `Client.stream` reads. The step's result replaces it. The call never blocks, and
+   * does nothing for null or undefined, or outside a step's function.
+   */
+  stream(text: string | null | undefined): void;
   /** Loads a checkpoint. */
   checkpoint<T>(name: string, initial: T): Promise<Checkpoint<T>>;
   /** Suspends the task for a duration. */
@@ -278,6 +283,11 @@ export const steps = {
   now: asyncInFlow(now),
   idempotencyKey: (name: string) => keyOf(flowOf(), name),
   abortSignal: () => flowOf().step?.signal() ?? flowOf().owner.task.signal,
+  stream(text: unknown) {
+    if (typeof (text ?? "") !== "string")
+      throw new RowlockError("invalid", `stream takes a string, not ${typeof text}`);
+    if (text) currentStep()?.stream?.(text as string);
+  },
   checkpoint: inFlow(checkpoint),
   sleep: inFlow(sleep),
   sleepUntil: inFlow((flow, name: string, time: Date) => sleep(flow, name, new Date(time))),

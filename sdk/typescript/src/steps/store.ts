@@ -31,6 +31,8 @@ export interface Entry {
   provisional?: boolean;
   /** A retry wants the failed step to run again, unless later entries depend on the failure. */
   reopened?: boolean;
+  /** Only an operator's retry undoes the provisional failure. */
+  by_operator?: boolean | null | undefined;
   /** The failure is that of `steps.run`. */
   run?: boolean;
   /** The number of the attempt that failed, for a step that waits for its retry. */
@@ -86,6 +88,8 @@ export const ATTEMPTS_LEVEL = 8;
 export const DEPLOYS_LEVEL = 9;
 /** The feature level that `delay_requested` requires. */
 export const DELAY_REQUESTED_LEVEL = 10;
+/** The feature level at which steps can stream text. */
+export const STREAMS_LEVEL = 10;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
 export const MAX_DETAIL = 16 << 10;

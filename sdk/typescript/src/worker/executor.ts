@@ -5,7 +5,7 @@ import { sleep } from "../duration.js";
 import { messageOf, RowlockError } from "../errors.js";
 import { JournalCache } from "../steps/cache.js";
 import { type JournalAccess, LeaseStore } from "../steps/lease-store.js";
-import type { JournalStore } from "../steps/store.js";
+import { type JournalStore, STREAMS_LEVEL } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { contentOf } from "../values/json.js";
@@ -16,8 +16,9 @@ import type { WorkerConfig } from "./config.js";
 import { withErrorType } from "./error-type.js";
 import type { Lease } from "./lease.js";
 import { type Failure, failed, isUnexpected, traceOf, waitForKey } from "./outcome.js";
-import { aside, type RunningTask, runningTask, type Surroundings, type TaskLog } from "./running.js";
+import { aside, type RunningTask, runningTask, type StepStream, type Surroundings, type TaskLog } from "./running.js";
 import { CLEANUP_TIME, SandboxPool, sandboxOf } from "./sandbox.js";
+import { StreamSender } from "./stream-sender.js";
 
 /** Output is sent in chunks of this many bytes. */
 const CHUNK = 64 << 10;
@@ -40,6 +41,7 @@ export class Executor {
   /** The types whose results have been reported as lossy. */
   readonly #lossy = new Set<AnyHandledTask>();
   readonly #journals: JournalAccess;
+  readonly #streams: StreamSender;
 
   constructor(
     private readonly client: Client,
@@ -54,6 +56,7 @@ export class Executor {
       cache: new JournalCache(),
       refusePlain: config.refusePlain === true,
     };
+    this.#streams = new StreamSender(client);
     for (const type of tasks) {
       if (type.result) this.#withSchema.add(type.kind);
       const sandbox = sandboxOf(type);
@@ -64,13 +67,15 @@ export class Executor {
     }
   }
 
-  /** Starts a process for each sandboxed kind, and throws if its module cannot be loaded. */
+  /** Starts the sender of streams and a process for each sandboxed kind. It throws if a module cannot be loaded. */
   async start(): Promise<void> {
+    void this.#streams.run();
     await Promise.all([...this.#pools.values()].map((pool) => pool.start()));
   }
 
-  /** Kills all sandbox processes. */
+  /** Stops sending streams, and kills all sandbox processes. */
   async close(): Promise<void> {
+    this.#streams.close();
     await Promise.all([...this.#pools.values()].map((pool) => pool.close()));
   }
 
@@ -79,7 +84,7 @@ export class Executor {
     given.stepAsRun = this.config.stepAsRun;
     given.throwSuspended = this.config.throwSuspended;
     const type = this.#types.get(given.kind) ?? this.#types.get("");
-    const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals);
+    const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals, this.#streams);
     try {
       if (!type) throw new Error(`this worker has no handler for kind ${JSON.stringify(given.kind)}`);
       const fetchResult = (id: string): Promise<string | undefined> => this.#journals.writer.result(id, lease);
@@ -130,11 +135,15 @@ export class Executor {
 
 /** Connects a handler's task to its lease. */
 class LeaseSurroundings implements Surroundings {
+  /** The number of streams that the lease has started. */
+  #runs = 0;
+
   constructor(
     private readonly client: Client,
     private readonly lease: Lease,
     private readonly listener: ExecutorListener,
     private readonly journals: JournalAccess,
+    private readonly streams: StreamSender,
   ) {}
 
   get refusePlain(): boolean {
@@ -155,6 +164,12 @@ class LeaseSurroundings implements Surroundings {
     const message = truncate(text, MAX_PROGRESS);
     session.heartbeats.post({ progress: { task_id: given.id, token: given.token, percent, message } });
     if (task) this.listener.progress(task, percent, message);
+  }
+
+  stream(step: string, iteration: number): StepStream | undefined {
+    const { id: task_id, token, feature_level = 0 } = this.lease.given;
+    if (feature_level < STREAMS_LEVEL) return undefined;
+    return this.streams.open({ task_id, token, step, iteration, run: ++this.#runs });
   }
 
   unexpected(error: unknown): void {

@@ -161,6 +161,12 @@ export interface LeasedTask extends Terms {
   } | null;
 }
 
+/** Takes the text of one call of a step's function, and ignores it after `end`. */
+export interface StepStream {
+  write(text: string): void;
+  end(): void;
+}
+
 /** What connects a running task to its worker. */
 export interface Surroundings {
   readonly signal: AbortSignal;
@@ -171,6 +177,8 @@ export interface Surroundings {
   progress(percent: number, message: string): void;
   /** Reports an unexpected error of the handler or of a step. */
   unexpected?(error: unknown): void;
+  /** Starts the stream of a call of a step's function, if the worker sends streams. */
+  stream?(step: string, iteration: number): StepStream | undefined;
   /** Opens the task's journal. */
   journal(): JournalStore;
 }

@@ -35,6 +35,10 @@ export type FromSandbox =
   | { unexpected: ErrorChain }
   | { request: JournalRequest }
   | { output: string | Uint8Array }
+  /** The first of a stream's messages. `openStream` numbers the streams of a task. */
+  | { openStream: number; step: string; iteration: number }
+  | { stream: number; text: string }
+  | { endStream: number }
   | { percent: number; message: string }
   /** `memory` is the resident set size in bytes. */
   | { outcome: SandboxOutcome; memory: number };

@@ -51,6 +51,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   const ownStore = new SandboxStore(journal, own.signal, (request) => report({ request }));
   store = ownStore;
   let listens = false;
+  let streams = 0;
   const task = connect(data, hints, {
     journal: () => ownStore,
     get signal() {
@@ -61,6 +62,11 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
     log: (log, message) => report({ log, message }),
     unexpected: (error) => report({ unexpected: describe(error) }),
     output: (output) => report({ output }),
+    stream(step, iteration) {
+      const stream = ++streams;
+      report({ openStream: stream, step, iteration });
+      return { write: (text) => report({ stream, text }), end: () => report({ endStream: stream }) };
+    },
     progress: (percent, message) => report({ percent, message }),
   });
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.

@@ -15,7 +15,7 @@ import { integer } from "./config.js";
 import { loadModule } from "./load-module.js";
 import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
 import { sandboxProgram } from "./programs.js";
-import { hintsOf, type RunningTask, stoppedBy, surroundingsOf } from "./running.js";
+import { hintsOf, type RunningTask, type StepStream, stoppedBy, surroundingsOf } from "./running.js";
 import { journalData, serveJournal } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
 import { findHandler, SANDBOX } from "./sandbox-module.js";
@@ -194,6 +194,8 @@ class Sandbox {
   reusable = true;
   readonly #process: ChildProcess;
   #current: { task: RunningTask; store: JournalStore; resolve: (end: SandboxOutcome | Error) => void } | undefined;
+  /** The open streams of the current task, by their numbers. */
+  readonly #streams = new Map<number, StepStream | undefined>();
   #exit: Error | undefined;
   #tasks = 0;
   /** Whether the current handler has taken its task's signal. */
@@ -275,6 +277,7 @@ class Sandbox {
       throw signal.aborted ? new Error("the sandbox process was killed", { cause: signal.reason }) : end;
     } finally {
       this.#current = undefined;
+      for (const number of this.#streams.keys()) this.#endStream(number);
       clearTimeout(timer);
       forget();
     }
@@ -299,6 +302,9 @@ class Sandbox {
     else if ("unexpected" in m) surroundingsOf(task).unexpected?.(errorOf(m.unexpected));
     else if ("listens" in m) this.#listens = true;
     else if ("output" in m) task.output(m.output);
+    else if ("openStream" in m) this.#streams.set(m.openStream, surroundingsOf(task).stream?.(m.step, m.iteration));
+    else if ("stream" in m) this.#streams.get(m.stream)?.write(m.text);
+    else if ("endStream" in m) this.#endStream(m.endStream);
     else if ("percent" in m) task.progress(m.percent, m.message);
     else if ("outcome" in m) {
       const { maxTasks = Number.POSITIVE_INFINITY, maxMemory = Number.POSITIVE_INFINITY } = this.spec;
@@ -306,6 +312,11 @@ class Sandbox {
       if (++this.#tasks >= maxTasks || m.memory > maxMemory * 2 ** 20 || task.signal.aborted) this.reusable = false;
       resolve(m.outcome);
     }
+  }
+
+  #endStream(number: number): void {
+    this.#streams.get(number)?.end();
+    this.#streams.delete(number);
   }
 
   #send(message: ToSandbox | string): void {
