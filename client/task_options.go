@@ -197,8 +197,8 @@ func InBatch(id string) Option {
 // doubling up to 1 h.
 type BackoffPolicy struct {
 	Initial    time.Duration
-	Maximum    time.Duration
-	Multiplier float64 // at least 1, with up to three decimals
+	Maximum    time.Duration // the default is the larger of 1 h and Initial
+	Multiplier float64       // at least 1, with up to three decimals
 	Delays     []time.Duration
 }
 

@@ -212,6 +212,9 @@ func (m *Machine) backoff(r *record, c *cold, n uint16) Duration {
 	}
 	initial := first(b.Initial, defaultBackoffInitial)
 	limit := first(b.Maximum, defaultBackoffMaximum)
+	if b.Maximum == 0 && m.level >= levelLongBackoff {
+		limit = max(limit, initial)
+	}
 	factor := Duration(first(b.Multiplier, defaultBackoffFactor))
 	d := min(initial, limit)
 	for i := uint16(1); i < n && d < limit; i++ {

@@ -235,6 +235,8 @@ const (
 	level10 uint32 = 10
 	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see schedule_retry.go.
 	levelTickEndsBackoff = level10
+	// levelLongBackoff: the default maximum of a backoff is at least its initial delay.
+	levelLongBackoff = level10
 	// levelTickReplacesOutdated: a tick replaces a run that no worker can run after a deploy; see schedule_outdated.go.
 	levelTickReplacesOutdated = level10
 	// levelOneDeath: a lease reports its task's limit on worker deaths, and RecordStarts accepts sessions that are not local.

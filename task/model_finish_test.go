@@ -96,6 +96,9 @@ func (m *model) backoff(t *modelTask) task.Duration {
 	}
 	if b.Maximum == 0 {
 		b.Maximum = defaultMaximum
+		if m.level >= levelResume && b.Initial > defaultMaximum {
+			b.Maximum = b.Initial
+		}
 	}
 	if b.Multiplier == 0 {
 		b.Multiplier = defaultMultiplier
@@ -145,6 +148,34 @@ func TestBackoffMatchesModel(t *testing.T) {
 			g.apply(t, 1, &task.Tick{})
 		}
 	})
+}
+
+func TestDefaultMaximumOfABackoff(t *testing.T) {
+	daily := task.Backoff{Initial: 24 * hour}
+	for _, tt := range []struct {
+		name       string
+		level      uint32
+		own, queue task.Backoff
+		want       task.Duration // the fourth delay, before jitter
+	}{
+		{name: "a long initial delay", level: 10, own: daily, want: 24 * hour},
+		{name: "the queue's", level: 10, queue: daily, want: 24 * hour},
+		{name: "level 9", level: 9, own: daily, want: hour},
+		{name: "a short initial delay", level: 10, own: task.Backoff{Initial: hour / 3}, want: hour},
+		{name: "a maximum", level: 10, own: task.Backoff{Initial: 24 * hour, Maximum: 72 * hour}, want: 72 * hour},
+		{name: "not the queue's maximum", level: 10, own: daily, queue: task.Backoff{Maximum: 60 * second}, want: 24 * hour},
+		{name: "not the queue's initial delay", level: 10, own: task.Backoff{Multiplier: 1_000_000}, queue: daily, want: hour},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s, l := newFailing(t, tt.level, task.OverlapAllow, task.NewTask{Backoff: tt.own})
+			s.do(&task.SetQueue{Queue: "q", Fields: task.FieldBackoff, Settings: task.QueueSettings{Backoff: tt.queue}})
+			s.failTimes(l.ID, 3)
+			s.end(l.ID, task.OutcomeFail, 0)
+			if got := s.get(l.ID).RunAt - s.clock; got < tt.want/2 || got > tt.want {
+				t.Errorf("got a delay of %d s, want %d s or up to half less", got/second, tt.want/second)
+			}
+		})
+	}
 }
 
 // TestExtremeTimesDoNotOverflow uses durations and times at the ends of their ranges.

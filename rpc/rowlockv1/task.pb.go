@@ -1150,7 +1150,8 @@ func (x *Progress) GetAt() *timestamppb.Timestamp {
 type Backoff struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	InitialSeconds float64                `protobuf:"fixed64,1,opt,name=initial_seconds,json=initialSeconds,proto3" json:"initial_seconds,omitempty"`
-	MaximumSeconds float64                `protobuf:"fixed64,2,opt,name=maximum_seconds,json=maximumSeconds,proto3" json:"maximum_seconds,omitempty"`
+	// The default is the larger of 1 h and initial_seconds. Below feature level 10, it is 1 h.
+	MaximumSeconds float64 `protobuf:"fixed64,2,opt,name=maximum_seconds,json=maximumSeconds,proto3" json:"maximum_seconds,omitempty"`
 	// At least 1, with up to three decimals.
 	Multiplier    float64   `protobuf:"fixed64,3,opt,name=multiplier,proto3" json:"multiplier,omitempty"`
 	DelaysSeconds []float64 `protobuf:"fixed64,4,rep,packed,name=delays_seconds,json=delaysSeconds,proto3" json:"delays_seconds,omitempty"`

@@ -119,7 +119,7 @@ func (r *retries) delay(failures int) time.Duration {
 	if len(b.Delays) > 0 {
 		return b.Delays[min(failures, len(b.Delays))-1]
 	}
-	d := cmp.Or(b.Maximum, time.Hour)
+	d := cmp.Or(b.Maximum, max(time.Hour, b.Initial))
 	if grown := float64(cmp.Or(b.Initial, time.Second)) * math.Pow(cmp.Or(b.Multiplier, 2), float64(failures-1)); grown < float64(d) {
 		d = time.Duration(grown)
 	}

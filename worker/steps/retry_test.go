@@ -29,6 +29,8 @@ func TestStepBackoff(t *testing.T) {
 	}{
 		"default":     {client.BackoffPolicy{}, io.EOF, 3500 * time.Millisecond, 7 * time.Second},
 		"formula":     {client.BackoffPolicy{Initial: time.Hour, Multiplier: 1e300, Maximum: day}, io.EOF, day, 49 * time.Hour},
+		"daily":       {client.BackoffPolicy{Initial: day, Multiplier: 1000}, io.EOF, 3 * day / 2, 3 * day},
+		"hourly":      {client.BackoffPolicy{Initial: time.Minute, Multiplier: 1000}, io.EOF, time.Hour, 121 * time.Minute},
 		"delays":      {client.BackoffPolicy{Delays: []time.Duration{time.Minute, time.Hour}}, io.EOF, 121 * time.Minute, 121 * time.Minute},
 		"retry after": {client.BackoffPolicy{}, worker.RetryAfter(io.EOF, time.Hour), 3 * time.Hour, 3 * time.Hour},
 	} {

@@ -21,7 +21,7 @@ var backoffNames = [...]string{"backoff-initial", "backoff-maximum", "backoff-mu
 // Add registers the flags.
 func (b *BackoffFlags) Add(flags *pflag.FlagSet) {
 	flags.DurationVar(&b.initial, "backoff-initial", 0, "retry delay after the first failure; half of it is jitter")
-	flags.DurationVar(&b.maximum, "backoff-maximum", 0, "maximum retry delay")
+	flags.DurationVar(&b.maximum, "backoff-maximum", 0, "maximum retry delay; if unset, the larger of 1h and the first delay")
 	flags.Float64Var(&b.multiplier, "backoff-multiplier", 0, "growth factor of the retry delay, at least 1")
 	flags.DurationSliceVar(&b.delays, "retry-delays", nil, "fixed retry delays instead of backoff, such as 1s,10s,1m; the last repeats")
 }

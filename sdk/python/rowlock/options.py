@@ -22,6 +22,7 @@ from rowlock.records import BatchInfo
 class BackoffPolicy(TypedDict, total=False):
     """The retry delay: initial * multiplier^(failures-1), up to maximum.
 
+    The default maximum is the larger of an hour and `initial`.
     Alternatively, `delays` lists the delays, and the last one repeats.
     """
 

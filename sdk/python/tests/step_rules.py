@@ -82,6 +82,15 @@ class RunRules:
             [sleep] = [s for s in self.client.steps(ident) if s.kind == "sleep"]
             self.assertAlmostEqual((sleep.deadline - sleep.started_at).total_seconds(), seconds, delta=60)
 
+    def test_a_long_initial_backoff_raises_the_default_maximum(self):
+        @task
+        def waits_a_day():
+            steps.run("a", fail)
+
+        self.until(ident := self.begin(waits_a_day, max_attempts=2, backoff={"initial": "24h"}), "sleeping")
+        [sleep] = [s for s in self.client.steps(ident) if s.kind == "sleep"]
+        self.assertAlmostEqual((sleep.deadline - sleep.started_at).total_seconds() / 3600, 18, delta=6.1)
+
     def test_a_final_failure_is_the_same_plain_data_in_every_attempt(self):
         seen, effect = [], Effects()
         errors = {

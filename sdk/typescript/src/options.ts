@@ -6,6 +6,7 @@ import { checkShape, optionCheck, warnOnce } from "./unknown-options.js";
 /** The delay before a retry: `initial * multiplier^(failures-1)` up to `maximum`, or a list of `delays` whose last repeats. */
 export interface Backoff {
   initial?: Duration | undefined;
+  /** Default: the larger of an hour and `initial`. */
   maximum?: Duration | undefined;
   multiplier?: number | undefined;
   delays?: readonly Duration[] | undefined;
@@ -151,6 +152,12 @@ export interface ApiBackoff {
   maximum_seconds?: number | undefined;
   multiplier?: number | undefined;
   delays_seconds?: (number | undefined)[] | undefined;
+}
+
+/** Returns the seconds of an exponential backoff after a number of failures, before jitter. */
+export function exponentialDelay(failures: number, b: ApiBackoff): number {
+  const initial = b.initial_seconds || 1;
+  return Math.min(initial * (b.multiplier || 2) ** (failures - 1), b.maximum_seconds || Math.max(3600, initial));
 }
 
 /** Converts a backoff to the API's form. */

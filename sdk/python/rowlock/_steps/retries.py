@@ -78,7 +78,7 @@ class Policy:
             grown = (self.initial_seconds or 1.0) * math.pow(self.multiplier or 2.0, failures - 1)
         except OverflowError:
             grown = math.inf
-        return min(grown, self.maximum_seconds or 3600.0) * random.uniform(0.5, 1)
+        return min(grown, self.maximum_seconds or max(3600.0, self.initial_seconds)) * random.uniform(0.5, 1)
 
 
 def policy(

@@ -1,7 +1,7 @@
 // While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep, marked as a backoff,
 // whose name ends in RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form.
 // Below ATTEMPTS_LEVEL, the number is not a field, and the error starts with "attempt N failed: " instead.
-import type { ApiBackoff } from "../options.js";
+import { type ApiBackoff, exponentialDelay } from "../options.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Journal } from "./journal.js";
 import { ATTEMPTS_LEVEL, DELAY_REQUESTED_LEVEL, type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
@@ -56,8 +56,7 @@ export async function scheduleRetry(
 
 /** Returns the seconds to wait after a number of failures, as the server computes them for tasks. */
 function delayAfter(failures: number, backoff: ApiBackoff): number {
-  const { initial_seconds, maximum_seconds, multiplier, delays_seconds = [] } = backoff;
+  const { delays_seconds = [] } = backoff;
   if (delays_seconds.length > 0) return delays_seconds[Math.min(failures, delays_seconds.length) - 1] ?? 0;
-  const limited = Math.min((initial_seconds || 1) * (multiplier || 2) ** (failures - 1), maximum_seconds || 3600);
-  return (limited * (1 + Math.random())) / 2;
+  return (exponentialDelay(failures, backoff) * (1 + Math.random())) / 2;
 }
