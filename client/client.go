@@ -12,6 +12,7 @@ import (
 // Client is a connection to a cluster. It is safe for concurrent use; one Client per process is enough.
 type Client struct {
 	config   Config
+	warnings *slog.Logger // Config.Logger, or else the default logger
 	pool     *pool
 	producer *producer
 	enqueue  EnqueueFunc // enqueueMany wrapped in the middleware
@@ -46,13 +47,14 @@ func New(config Config) (*Client, error) {
 	c := new(Client)
 	own, full := levelConn{p.withCodec(false), c}, levelConn{p.withCodec(true), c}
 	*c = Client{
-		config:  config,
-		pool:    p,
-		tasks:   rowlockv1.NewTaskServiceClient(own),
-		workers: rowlockv1.NewWorkerServiceClient(own),
-		queues:  rowlockv1.NewQueueServiceClient(own),
-		batches: rowlockv1.NewBatchServiceClient(full),
-		cluster: rowlockv1.NewClusterServiceClient(p),
+		config:   config,
+		warnings: firstLogger,
+		pool:     p,
+		tasks:    rowlockv1.NewTaskServiceClient(own),
+		workers:  rowlockv1.NewWorkerServiceClient(own),
+		queues:   rowlockv1.NewQueueServiceClient(own),
+		batches:  rowlockv1.NewBatchServiceClient(full),
+		cluster:  rowlockv1.NewClusterServiceClient(p),
 
 		schedules: rowlockv1.NewScheduleServiceClient(full),
 		watch:     rowlockv1.NewWatchServiceClient(own),

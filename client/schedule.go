@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -153,10 +154,11 @@ func (t ScheduleTick) MarshalJSON() ([]byte, error) {
 // Schedules manages schedules. A schedule enqueues its task once per tick, even across leader changes.
 type Schedules struct {
 	service rowlockv1.ScheduleServiceClient
+	logger  *slog.Logger
 }
 
 // Schedules returns the schedule API.
-func (c *Client) Schedules() Schedules { return Schedules{c.schedules} }
+func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warnings} }
 
 // Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron expression with five or six fields, @hourly,
 // @daily, @weekly, @monthly, @yearly, or an interval such as "@every 90s". Each tick enqueues a task with args, after expanding
@@ -207,6 +209,9 @@ func (s Schedules) put(ctx context.Context, name, expression string, req *rowloc
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
 		return nil, inOptions(err)
+	}
+	if resp.GetSkipped() {
+		return nil, errEnded
 	}
 	info := convert[ScheduleInfo](resp.GetSchedule())
 	info.Warnings = resp.GetWarnings()

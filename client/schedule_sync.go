@@ -27,9 +27,14 @@ type SyncOptions struct {
 	DryRun bool
 }
 
+// errEnded means that the servers have skipped a declared schedule.
+var errEnded = errors.New("all its ticks are in the past")
+
 // Sync creates or updates the declared schedules, then prunes others and returns their names. It validates all schedules before it stores
 // any. An existing schedule keeps its history and paused state, and its next tick unless the times change. Sync is safe to repeat after an
 // error and at every start of a program, and ignores [WithRequestID]. It needs the operator role.
+//
+// If the cluster lacks a schedule whose ticks are all in the past, Sync skips it and logs a warning to [Config].Logger.
 func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o SyncOptions) (deleted []string, err error) {
 	ctx = context.WithValue(ctx, requestIDKey{}, nil) // one ID cannot serve several requests
 	names := map[string]bool{}
@@ -38,13 +43,13 @@ func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o Sync
 			return nil, fmt.Errorf("%w: schedule %q is declared twice", ErrInvalid, d.Name)
 		}
 		names[d.Name] = true
-		if err := s.putDeclared(ctx, d, true); err != nil {
+		if err := s.putDeclared(ctx, d, true, o.DryRun); err != nil {
 			return nil, err
 		}
 	}
 	if !o.DryRun {
 		for _, d := range declared {
-			if err := s.putDeclared(ctx, d, false); err != nil {
+			if err := s.putDeclared(ctx, d, false, true); err != nil {
 				return nil, err
 			}
 		}
@@ -55,12 +60,13 @@ func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o Sync
 	return s.prune(ctx, names, o)
 }
 
-func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview bool) (err error) {
+// putDeclared validates or stores a schedule. Only the last pass warns that it is skipped.
+func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview, last bool) (err error) {
 	options := append(slices.Clip(d.Options), func(r *rowlockv1.PutScheduleRequest) error {
 		if r.GetDryRun() {
 			return fmt.Errorf("%w: use SyncOptions.DryRun instead of PreviewOnly", ErrInvalid)
 		}
-		r.DryRun = preview
+		r.DryRun, r.SkipIfEnded = preview, true
 		return nil
 	})
 	switch {
@@ -71,8 +77,11 @@ func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview 
 	default:
 		_, err = s.Put(ctx, d.Name, d.Expression, d.Args, options...)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errEnded) {
 		return fmt.Errorf("schedule %q: %w", d.Name, err)
+	}
+	if err != nil && last {
+		s.logger.WarnContext(ctx, "skipped a declared schedule", "schedule", d.Name, "reason", err)
 	}
 	return nil
 }

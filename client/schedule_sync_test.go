@@ -1,11 +1,14 @@
 package client_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 )
@@ -70,4 +73,30 @@ func TestSyncSchedules(t *testing.T) {
 	sync(prune, 1, pages...)
 	sync(prune, len(pages))
 	sync(client.SyncOptions{Prune: "sync-"}, 1)
+}
+
+func TestSyncSkipsAnEndedSchedule(t *testing.T) {
+	var log bytes.Buffer
+	c, err := server.Connect(client.Config{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ctx, s := t.Context(), c.Schedules()
+	declared := []client.DeclaredSchedule{
+		{Name: "ended-campaign", Expression: "@daily", Args: Report{}, Options: []client.ScheduleOption{client.EndingAt(time.Now().AddDate(-1, 0, 0))}},
+		{Name: "ended-backup", Expression: "@yearly", Args: Report{}},
+	}
+	for i, dryRun := range []bool{true, false} {
+		if _, err := s.Sync(ctx, declared, client.SyncOptions{DryRun: dryRun}); err != nil || strings.Count(log.String(), "ended-campaign") != i+1 {
+			t.Fatalf("dry run %v: got %v and the log %q, want one more warning", dryRun, err, &log)
+		}
+	}
+	if _, err := s.Put(ctx, "ended-campaign", "@daily", Report{}, declared[0].Options...); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("a put returned %v, want ErrInvalid", err)
+	}
+	deleted, err := s.Sync(ctx, nil, client.SyncOptions{Prune: "ended-"})
+	if err != nil || !slices.Equal(deleted, []string{"ended-backup"}) {
+		t.Errorf("got the schedules %v and %v, want only ended-backup", deleted, err)
+	}
 }

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -52,12 +53,14 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		return nil, err
 	}
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
-	if cmd.Next == 0 && !s.existsWithSpec(ctx, cmd) {
-		if cmd.Spec.Dialect == task.DialectCalendar {
-			return nil, fault.Invalid(
-				"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire")
-		}
-		return nil, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire")
+	skipped, err := s.checkTicks(ctx, cmd, parsed, req.GetSkipIfEnded())
+	if err != nil {
+		return nil, err
+	}
+	if skipped {
+		node.SkipAudit(ctx)
+		warnings = append(warnings, "it is skipped, because all its ticks are in the past")
+		return &pb.PutScheduleResponse{Schedule: viewSchedule(preview(cmd), true), Warnings: warnings, Skipped: new(true)}, nil
 	}
 	if req.GetDryRun() {
 		if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
@@ -117,10 +120,26 @@ func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSche
 	return offset, err
 }
 
-// existsWithSpec reports whether the schedule already exists with the same spec. All its ticks may be in the past.
-func (s *scheduleService) existsWithSpec(ctx context.Context, cmd *task.PutSchedule) bool {
-	v, err := s.schedule(ctx, cmd.Name, false)
-	return err == nil && v.Spec == cmd.Spec
+// checkTicks refuses a schedule without a future tick, unless it exists with the same spec or is skipped. A schedule that exists is never
+// skipped, because it would keep firing at its old times.
+func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule, parsed *cron.Schedule, maySkip bool) (skipped bool, err error) {
+	if cmd.Next != 0 {
+		return false, nil
+	}
+	stored, err := s.schedule(ctx, cmd.Name, false)
+	var missing *fault.Schedule
+	switch _, hadTick := parsed.Next(time.Unix(0, 0)); {
+	case err == nil && stored.Spec == cmd.Spec:
+		return false, nil
+	case err != nil && !errors.As(err, &missing):
+		return false, err
+	case err != nil && maySkip && hadTick:
+		return true, permit.From(ctx).Commands(ctx, cmd)
+	case cmd.Spec.Dialect == task.DialectCalendar:
+		return false, fault.Invalid(
+			"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire")
+	}
+	return false, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire")
 }
 
 // clock returns the time after which to look for ticks: the wall clock or the state time, whichever is later.

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -55,6 +57,48 @@ func TestEveryChangeOfAScheduleIsStored(t *testing.T) {
 			if got := out.GetSchedule().GetRevision(); err != nil || got != uint64(i+1) {
 				t.Errorf("%v: got revision %d and %v, want revision %d", change, got, err, i+1)
 			}
+		}
+	})
+}
+
+func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		in := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(d)) }
+		put := func(name string, spec *pb.ScheduleSpec, skip, dryRun bool) (*pb.PutScheduleResponse, error) {
+			return m.schedules().PutSchedule(m.ctx(),
+				&pb.PutScheduleRequest{Name: name, Spec: spec, Task: &pb.NewTask{Queue: "q"}, SkipIfEnded: skip, DryRun: dryRun})
+		}
+		ended := &pb.ScheduleSpec{Expression: "@every 1m", EndAt: in(90 * time.Second)}
+		m.must(put("stored", ended, true, false))
+		m.must(put("firing", &pb.ScheduleSpec{Expression: "@daily"}, true, false))
+		time.Sleep(5 * time.Minute)
+		audited := len(m.auditCounts("put schedule"))
+		for _, tt := range []struct {
+			name             string
+			spec             *pb.ScheduleSpec
+			skip             bool
+			skipped, refused bool
+		}{
+			{name: "missing", spec: ended, skip: true, skipped: true},
+			{name: "past-year", spec: &pb.ScheduleSpec{Expression: "0 0 9 * * * 1995", TimeZone: "Europe/Berlin"}, skip: true, skipped: true},
+			{name: "last-tick-passed", spec: &pb.ScheduleSpec{Expression: "0 0 1 7 *", EndAt: in(time.Hour)}, skip: true, skipped: true},
+			{name: "stored", spec: ended, skip: true},
+			{name: "firing", spec: ended, skip: true, refused: true},
+			{name: "plain-put", spec: ended, refused: true},
+			{name: "no-tick-ever", spec: &pb.ScheduleSpec{Expression: "0 0 1 7 *", StartAt: in(time.Hour), EndAt: in(2 * time.Hour)}, skip: true, refused: true},
+		} {
+			for _, dryRun := range []bool{true, false} {
+				out, err := put(tt.name, tt.spec, tt.skip, dryRun)
+				if out.GetSkipped() != tt.skipped || (len(out.GetWarnings()) > 0) != tt.skipped || (status.Code(err) == codes.InvalidArgument) != tt.refused {
+					t.Errorf("%s, dry run %v: got %v and %v", tt.name, dryRun, out, err)
+				}
+			}
+			if tt.skipped && len(m.auditCounts("put schedule")) != audited {
+				t.Errorf("%s: a skipped schedule has an audit record", tt.name)
+			}
+		}
+		if list, err := m.schedules().ListSchedules(m.ctx(), &pb.ListSchedulesRequest{}); err != nil || len(list.GetSchedules()) != 2 {
+			t.Errorf("got %v and %v, want only the first two schedules", list, err)
 		}
 	})
 }

@@ -927,6 +927,9 @@ type PutScheduleRequest struct {
 	// interval, up to a day, plus a minute. It does not stop a run. If it is set, it also delays the reports that a run has no worker or has
 	// a failed attempt. It requires feature level 6.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
+	// If the schedule does not exist and all its ticks are in the past, store nothing and return a warning instead of an error. Over HTTP,
+	// pass it in the query, where servers before 0.8.0 ignore it.
+	SkipIfEnded bool `protobuf:"varint,15,opt,name=skip_if_ended,json=skipIfEnded,proto3" json:"skip_if_ended,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision                 uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
 	NextAt                   *timestamppb.Timestamp   `protobuf:"bytes,21,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
@@ -1084,6 +1087,13 @@ func (x *PutScheduleRequest) GetDeadlineSeconds() float64 {
 	return 0
 }
 
+func (x *PutScheduleRequest) GetSkipIfEnded() bool {
+	if x != nil {
+		return x.SkipIfEnded
+	}
+	return false
+}
+
 func (x *PutScheduleRequest) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
@@ -1209,7 +1219,9 @@ type PutScheduleResponse struct {
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
 	// Parts of the request that are valid but probably unintended, such as a mistyped placeholder. Show them to the user.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Present if the schedule was not stored because of skip_if_ended, or in a dry run would not be.
+	Skipped       *bool `protobuf:"varint,4,opt,name=skipped,proto3,oneof" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,6 +1275,13 @@ func (x *PutScheduleResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *PutScheduleResponse) GetSkipped() bool {
+	if x != nil && x.Skipped != nil {
+		return *x.Skipped
+	}
+	return false
 }
 
 type GetScheduleRequest struct {
@@ -2622,7 +2641,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\n" +
 	" \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xc7\n" +
+	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xeb\n" +
 	"\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
@@ -2641,7 +2660,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\bschedule\x18\f \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x129\n" +
 	"\bworkflow\x18\r \x01(\v2\x1d.rowlock.v1.ScheduledWorkflowR\bworkflow\x120\n" +
 	"\x05batch\x18\x0e \x01(\v2\x1a.rowlock.v1.ScheduledBatchR\x05batch\x12)\n" +
-	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x12\x1a\n" +
+	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x12\"\n" +
+	"\rskip_if_ended\x18\x0f \x01(\bR\vskipIfEnded\x12\x1a\n" +
 	"\brevision\x18\x14 \x01(\x04R\brevision\x123\n" +
 	"\anext_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\x12:\n" +
 	"\vnext_due_at\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\tnextDueAt\x129\n" +
@@ -2662,12 +2682,15 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x0elive_batch_ids\x18! \x03(\tR\fliveBatchIds\x12 \n" +
 	"\vdescription\x18\" \x01(\tR\vdescription\x122\n" +
 	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\x12<\n" +
-	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSeconds\"\x91\x01\n" +
+	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSeconds\"\xbc\x01\n" +
 	"\x13PutScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarningsB\v\n" +
-	"\t_replayed\">\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x1d\n" +
+	"\askipped\x18\x04 \x01(\bH\x01R\askipped\x88\x01\x01B\v\n" +
+	"\t_replayedB\n" +
+	"\n" +
+	"\b_skipped\">\n" +
 	"\x12GetScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"j\n" +

@@ -1,12 +1,11 @@
 package schedule
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -21,7 +20,8 @@ import (
 // applied is the outcome for one schedule.
 type applied struct {
 	Name        string   `json:"name"`
-	Result      string   `json:"result"` // created, changed, unchanged or deleted
+	Result      string   `json:"result"` // created, changed, unchanged, skipped or deleted
+	Fields      []string `json:"changed_fields,omitempty"`
 	Description string   `json:"description,omitempty"`
 	Warnings    []string `json:"warnings,omitempty"`
 }
@@ -33,8 +33,9 @@ func applyCommand(p *cli.Program) *cobra.Command {
 		Long: `Create or update schedules from a file.
 
 The file is a JSON array in the format of 'rowlock schedule export', or a response of the HTTP API. All
-schedules are validated before any is stored. Unchanged schedules are skipped, so the command is idempotent.
-Paused schedules stay paused. Repeat -f to apply several files as one.
+schedules are validated before any is stored. Unchanged schedules are left alone, so the command is idempotent.
+Paused schedules stay paused. A schedule whose ticks are all in the past is skipped with a warning, if the
+cluster lacks it. Repeat -f to apply several files as one.
 
 --prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
 unless you pass --allow-empty. If others also keep schedules in the cluster, add --prefix with a name prefix
@@ -52,7 +53,7 @@ that only this file uses: --prune then deletes only schedules that have it.`,
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "delete schedules that are not in the file")
 	cmd.Flags().StringVar(&a.prefix, "prefix", "", "with --prune, delete only schedules whose names have this prefix")
 	cmd.Flags().BoolVar(&a.allowEmpty, "allow-empty", false, "let --prune delete all schedules if the file is an empty array")
-	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "validate the file and show the changes without applying them")
+	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "validate the file and show which schedules and fields would change")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*paths) == 0 || slices.Contains(*paths, "") {
 			return cli.Usagef("-f FILE is required; use - for stdin")
@@ -117,7 +118,7 @@ func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry,
 			return err
 		}
 	}
-	if err := printApplied(a.out, append(results, gone...)); err != nil {
+	if err := a.print(append(results, gone...)); err != nil {
 		return err
 	}
 	if a.dryRun && a.out.People() {
@@ -175,10 +176,13 @@ func printWarnings(p *cli.Program, results []applied) {
 	}
 }
 
-func printApplied(out *cli.Output, results []applied) error {
-	return out.Print(results, func(table *render.Table) {
+func (a *applier) print(results []applied) error {
+	return a.out.Print(results, func(table *render.Table) {
 		table.Head("name", "result", "description")
 		for _, r := range results {
+			if a.dryRun && len(r.Fields) > 0 {
+				table.Line(fmt.Sprintf("Schedule %s would change in %s.", r.Name, strings.Join(r.Fields, ", "))) // a cell would be cut
+			}
 			table.Row(r.Name, r.Result, r.Description)
 		}
 	})
@@ -194,12 +198,15 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 		return nil
 	}
 	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) error {
-		if results[i].Result == "unchanged" {
+		if results[i].Result == "unchanged" || results[i].Result == "skipped" {
 			return nil
 		}
 		put := entries[i].PutScheduleRequest
 		put.DryRun, put.RequestId = false, cli.NewRequestID()
-		_, err := c.ScheduleAPI.PutSchedule(ctx, put)
+		response, err := c.ScheduleAPI.PutSchedule(ctx, put)
+		if response.GetSkipped() { // its last tick has passed since the comparison
+			results[i].Result = "skipped"
+		}
 		return failed(put.GetName(), err)
 	})
 	if err != nil {
@@ -235,7 +242,7 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 			return result, err
 		}
 	}
-	e.DryRun = true
+	e.DryRun, e.SkipIfEnded = true, true
 	checked, err := c.ScheduleAPI.PutSchedule(ctx, e.PutScheduleRequest)
 	if err != nil {
 		return result, err
@@ -243,13 +250,17 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 	want := checked.GetSchedule()
 	want.Paused = want.GetPaused() || stored.GetPaused()
 	result.Description, result.Warnings = want.GetDescription(), append(result.Warnings, checked.GetWarnings()...)
-	if stored == nil {
+	switch {
+	case checked.GetSkipped():
+		result.Result = "skipped"
+	case stored == nil:
 		result.Result = "created"
-	} else if sameDefinition(want, stored) && want.GetDescription() == stored.GetDescription() {
-		// The descriptions are compared too, because they differ if a put would now enable behavior that the stored schedule lacks.
-		result.Result = "unchanged"
+	default:
+		if result.Fields, err = changedFields(stored, want); len(result.Fields) == 0 {
+			result.Result = "unchanged"
+		}
 	}
-	return result, nil
+	return result, err
 }
 
 // keepPayloads copies the stored schedule's payloads to an entry that came from the API's list, which omits payloads.
@@ -268,14 +279,6 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 		to[i].Payload = from[i].GetPayload()
 	}
 	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
-}
-
-func sameDefinition(a, b *rowlockv1.Schedule) bool {
-	x, errX := define(a)
-	y, errY := define(b)
-	first, errA := json.Marshal(x)
-	second, errB := json.Marshal(y)
-	return errors.Join(errX, errY, errA, errB) == nil && bytes.Equal(first, second)
 }
 
 // missing returns the stored schedules that have the prefix and are not in entries.

@@ -110,3 +110,8 @@ func TestSchedulesAreSentConcurrently(t *testing.T) {
 		t.Errorf("got %v, want the first error", err)
 	}
 }
+
+func sameDefinition(a, b *rowlockv1.Schedule) bool {
+	fields, err := changedFields(a, b)
+	return err == nil && len(fields) == 0
+}

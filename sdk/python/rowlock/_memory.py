@@ -410,12 +410,13 @@ class Cluster:
             return self._answers[name]
         for pattern, (answer, fields) in self._ROUTES.items():
             if match := re.fullmatch(pattern, f"{method} {path}"):
-                check_fields({**body, **(query or {})}, f"request_id stale {fields}", match[0])
+                given = {**body, **(query or {})}
+                check_fields(given, f"request_id stale {fields}", match[0])
                 validate(body, pattern.partition("/(")[0])
                 self._expire()
                 self._result_room = _REQUEST_RESULTS
                 result = answer(
-                    self, *map(unquote, match.groups()), **({"body": body} if method != "GET" else {"query": query or {}})
+                    self, *map(unquote, match.groups()), **({"body": given} if method != "GET" else {"query": query or {}})
                 )
                 if name:
                     self._answers[name] = result
@@ -814,7 +815,8 @@ class Cluster:
                     t.unchecked = None
 
     def _put_schedule(self, name: str, body: Any) -> Any:
-        validate_schedule(name, body)
+        if validate_schedule(name, body, body.get("skip_if_ended", False) and name not in self._schedules):
+            return {"skipped": True, "warnings": ["it is skipped, because all its ticks are in the past"]}
         if not body.get("dry_run"):
             self._schedules[name] = body
         return {"schedule": _schedule_view(name, body)}

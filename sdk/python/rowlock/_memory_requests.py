@@ -30,8 +30,8 @@ _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TA
 
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.
 SCHEDULE = """spec task workflow batch overlap paused dry_run misfire history_ticks max_runs max_failures deadline_seconds
-    revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
-    live_workflow_ids live_batch_ids description health effective_deadline_seconds"""
+    skip_if_ended revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures
+    ended live_workflow_ids live_batch_ids description health effective_deadline_seconds"""
 
 # For each field of a cron expression: its range, the names of its values, and its other items.
 _MONTHS = "january february march april may june july august september october november december".split()
@@ -73,19 +73,21 @@ def zones() -> dict[str, str]:
     return {name.lower(): name for name in available_timezones() - {"localtime"}}
 
 
-def validate_schedule(name: str, schedule: Mapping[str, Any]) -> None:
-    """Raise InvalidError for the rules that only a schedule has."""
+def validate_schedule(name: str, schedule: Mapping[str, Any], may_skip: bool) -> bool:
+    """Raise InvalidError for the rules that only a schedule has. Return whether it is skipped because it has ended."""
     check_value("schedule_name", name)
     spec, misfire = schedule["spec"], schedule.get("misfire", {})
     lines, zone = re.split(r"\s*\n\s*", spec["expression"].strip()), spec.get("time_zone", "").strip().replace(" ", "_").lower()
-    start = max(datetime.now(timezone.utc), time_of(spec.get("start_at", "1970-01-01T00:00:00Z")))
+    start, now = time_of(spec.get("start_at", "1970-01-01T00:00:00Z")), datetime.now(timezone.utc)
+    ended = "end_at" in spec and time_of(spec["end_at"]) < max(start, now)
     enforce(
         (not all(map(_may_be_cron, lines)), f"{spec['expression']!r} is not a valid schedule"),
         # Some systems have no time zone database, or omit its older names.
         (zone and zone not in zones() and "us/eastern" in zones(), f"the time zone {spec.get('time_zone')!r} is unknown"),
-        ("end_at" in spec and time_of(spec["end_at"]) < start, "the schedule ends before its first tick"),
+        (ended and (not may_skip or time_of(spec["end_at"]) < start), "the schedule ends before its first tick"),
         ((misfire.get("policy") == "catch_up") != bool(misfire.get("catch_up_ticks")), "catch_up requires its number of ticks"),
     )
+    return ended
 
 
 def _may_be_cron(line: str) -> bool:

@@ -35,18 +35,26 @@ def schedule(name: str, expression: str, task: NewTask | Graph, **options: Unpac
 
 
 def apply_schedules(client: Client | None = None, *, prune: str = "", dry_run: bool = False) -> dict[str, str]:
-    """Create or update the declared schedules, and return "applied" or "deleted" for each name.
+    """Create or update the declared schedules, and return "applied", "skipped" or "deleted" for each name.
 
     All schedules are validated before any is stored. Existing ones keep their history and paused state. `prune` deletes the
     schedules whose names have this prefix and that are not declared. The client needs the operator role.
+
+    If the cluster lacks a schedule whose ticks are all in the past, that schedule is skipped with a warning.
     """
     if not _declared:  # pruning would delete everything because of a missing import
-        raise InvalidError("no schedules are declared: import the modules that call rowlock.schedule()")
+        raise InvalidError(
+            "no schedules are declared: import the modules that call rowlock.schedule(), "
+            "or if you have removed the last one, delete it with 'rowlock schedule delete NAME'"
+        )
     schedules = (client or default_client()).schedules
+    results = dict.fromkeys(_declared, "applied")
     for preview in (True,) if dry_run else (True, False):
         for name, (expression, task, options) in _declared.items():
+            settings = cast("ScheduleOptions", {**options, "preview_only": preview})
             try:
-                schedules.put(name, expression, task, **cast("ScheduleOptions", {**options, "preview_only": preview}))
+                if results[name] == "applied" and not schedules._declare(name, expression, task, settings):  # noqa: SLF001
+                    results[name] = "skipped"
             except InvalidError as e:
                 raise InvalidError(f"schedule {name}: {e}") from e
     stale = [s.name for s in schedules.list(prune) if s.name.startswith(prune) and s.name not in _declared] if prune else []
@@ -55,4 +63,4 @@ def apply_schedules(client: Client | None = None, *, prune: str = "", dry_run: b
             schedules.delete(name)
         except NotFoundError:
             pass  # a concurrent deployment deleted it
-    return dict.fromkeys(_declared, "applied") | dict.fromkeys(stale, "deleted")
+    return results | dict.fromkeys(stale, "deleted")

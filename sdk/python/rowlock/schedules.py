@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Unpack
 
+    from rowlock._http import Query
     from rowlock.batches import NewBatch
 
 log = logging.getLogger("rowlock.schedules")
@@ -126,13 +127,16 @@ class Schedules(Resource):
         `{{nominal_unix}}`, `{{nominal_date}}` and `{{schedule}}` in the payload and the unique key. A graph is enqueued as a
         workflow. The server's warnings, such as of a mistyped placeholder, are logged and returned in `warnings`.
         """
+        return self._put(name, expression, self._template(task), options)
+
+    def _template(self, task: NewTask | Graph) -> dict[str, Any]:
         codec = self._client.codec
         _check(task.tasks.values() if isinstance(task, Graph) else [task])
         if isinstance(task, Graph):
             if task.on_failure is not None:
                 raise errors.InvalidError("a scheduled graph cannot have on_failure: add a task with after_failure")
-            return self._put(name, expression, {"workflow": {"name": task.name, "tasks": task.messages(codec)}}, options)
-        return self._put(name, expression, {"task": task.message(codec)}, options)
+            return {"workflow": {"name": task.name, "tasks": task.messages(codec)}}
+        return {"task": task.message(codec)}
 
     def put_batch(
         self, name: str, expression: str, batch: NewBatch, tasks: Sequence[NewTask], **options: Unpack[ScheduleOptions]
@@ -145,6 +149,15 @@ class Schedules(Resource):
         return self._put(name, expression, {"batch": message}, options)
 
     def _put(self, name: str, expression: str, body: dict[str, Any], options: ScheduleOptions) -> ScheduleInfo:
+        response = self._send(name, expression, body, options)
+        return records.read(ScheduleInfo, response["schedule"] | {"warnings": response.get("warnings", [])})
+
+    def _declare(self, name: str, expression: str, task: NewTask | Graph, options: ScheduleOptions) -> bool:
+        """Like `put`, but return False if the servers skip the schedule because it has ended."""
+        query = {"skip_if_ended": True}  # older servers would refuse it in the body
+        return not self._send(name, expression, self._template(task), options, query).get("skipped")
+
+    def _send(self, name: str, expression: str, body: dict[str, Any], options: ScheduleOptions, query: Query | None = None) -> Any:
         unknown = options.keys() - ScheduleOptions.__annotations__.keys()
         if unknown:
             hint = _options.suggestion(min(unknown), ScheduleOptions.__annotations__)
@@ -159,11 +172,10 @@ class Schedules(Resource):
         if "catch_up" in options:
             body["misfire"].setdefault("policy", "catch_up")
         self._keep_encoding(name, _templates(body))
-        response = self._client.call("PUT", self._path(name), body)
-        warnings = response.get("warnings", [])
-        for warning in warnings:
+        response = self._client.call("PUT", self._path(name), body, query=query)
+        for warning in response.get("warnings", []):
             log.warning("schedule %s: %s", name, warning)
-        return records.read(ScheduleInfo, response["schedule"] | {"warnings": warnings})
+        return response
 
     def _keep_encoding(self, name: str, tasks: Sequence[dict[str, Any]]) -> None:
         """Reuse the stored encoding of unchanged payloads. A random nonce would otherwise make every put a change."""

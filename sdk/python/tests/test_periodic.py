@@ -4,10 +4,11 @@ import os
 import subprocess
 import sys
 import unittest
+from datetime import datetime, timezone
 from pathlib import Path
 from unittest import mock
 
-from rowlock import Client, InvalidError, NewTask, apply_schedules, periodic, schedule, task
+from rowlock import Client, InvalidError, NewTask, apply_schedules, default_client, periodic, schedule, task, testing
 from tests.server import Server
 
 PROJECT = Path(__file__).with_name("project")
@@ -35,7 +36,7 @@ class Declarations(unittest.TestCase):
     def test_apply_updates_and_prunes(self):
         for name in ("shop-a", "shop-old", "other"):
             self.client.schedules.put(name, "@daily", NewTask("x"), start_paused=True)
-        with self.assertRaisesRegex(InvalidError, "no schedules are declared"):
+        with self.assertRaisesRegex(InvalidError, "no schedules are declared.*rowlock schedule delete"):
             apply_schedules(self.client, prune="shop-")
         schedule("shop-a", "@hourly", NewTask("x"))
         schedule("shop-b", "@hourly", NewTask("x"))
@@ -46,6 +47,24 @@ class Declarations(unittest.TestCase):
         self.assertEqual(self.names(), ["other", "shop-a", "shop-b"])
         updated = self.client.schedules.get("shop-a")
         self.assertEqual((updated.spec.expression, updated.paused), ("@hourly", True))
+
+    def test_an_ended_schedule_is_skipped_only_if_it_is_missing(self):
+        schedule("campaign", "@daily", NewTask("x"), ending_at=datetime(2020, 1, 1, tzinfo=timezone.utc))
+        schedule("backup", "@yearly", NewTask("x"))
+        with testing.memory():
+            self.check_ended(default_client())
+        self.check_ended(self.client)
+
+    def check_ended(self, client):
+        for dry_run in (True, False):
+            with self.assertLogs("rowlock.schedules", "WARNING") as logs:
+                self.assertEqual(apply_schedules(client, dry_run=dry_run), {"campaign": "skipped", "backup": "applied"})
+            self.assertEqual(len(logs.output), 1)
+            self.assertIn("schedule campaign: it is skipped", logs.output[0])
+        self.assertEqual([s.name for s in client.schedules.list()], ["backup"])
+        client.schedules.put("campaign", "@yearly", NewTask("x"))
+        with self.assertRaisesRegex(InvalidError, "schedule campaign: .*before .* first tick"):
+            apply_schedules(client)
 
     def test_dialect_exclusions_and_warnings(self):
         with self.assertLogs("rowlock.schedules", "WARNING"):

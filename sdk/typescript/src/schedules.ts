@@ -210,6 +210,11 @@ export interface Backfilled {
   history?: "fired" | "not_fired" | "unknown";
 }
 
+interface PutResponse {
+  schedule: object;
+  warnings?: string[];
+}
+
 /** Manages schedules. Each tick creates its task once, even across leader changes. */
 export class Schedules {
   constructor(private readonly client: ApiClient) {}
@@ -264,6 +269,9 @@ export class Schedules {
    * Creates or updates schedules that are declared in code. An existing schedule keeps its history and paused state, and its next tick
    * unless the times change. With `prune`, it deletes undeclared schedules whose names start with that prefix, and returns their names.
    * With `dryRun`, it validates the schedules and returns those names, but changes nothing.
+   *
+   * It validates all schedules before it stores any. If the cluster lacks a schedule whose ticks are all in the past, it skips that
+   * schedule with a warning.
    */
   async sync(
     declared: readonly DeclaredSchedule[],
@@ -278,10 +286,10 @@ export class Schedules {
     if (prune !== undefined && (typeof prune !== "string" || prune === "")) {
       throw new RowlockError("invalid", 'prune must be a name prefix that only this application uses, such as "shop-"');
     }
-    for (const s of declared) {
-      await this.put(s.name, s.expression, s.task, { ...s.options, ...(dryRun && { dryRun }), signal }).catch((e) => {
-        throw declarationError(s.name, e);
-      });
+    const validated = [];
+    for (const s of declared) validated.push(await naming(s.name, this.#validate(s, signal)));
+    for (const { name, warnings, store } of validated) {
+      this.#warn(name, dryRun ? warnings : (await naming(name, store())).warnings);
     }
     const deleted: string[] = [];
     if (prune === undefined) return { deleted };
@@ -299,12 +307,38 @@ export class Schedules {
     return { ...this.client.encoding, template: true };
   }
 
+  /** Validates a declared schedule on the servers, and returns a function that stores it. Its task is encoded only once. */
+  async #validate({ name, expression, task, options }: DeclaredSchedule, signal: AbortSignal | undefined) {
+    const o = { ...options, signal };
+    const body = await this.#request(name, expression, { task: await encodeTask(this.#encoding, task) }, o);
+    const path = `/schedules/${part(name)}?skip_if_ended=true`; // older servers would refuse it in the body
+    const { warnings } = await this.client.change<PutResponse>("PUT", path, { ...body, dry_run: true }, { signal });
+    return { name, warnings, store: () => this.client.change<PutResponse>("PUT", path, body, callOptions(o)) };
+  }
+
   async #put(
     name: string,
     expression: string | readonly string[],
     what: object,
     o: ScheduleOptions,
   ): Promise<ScheduleInfo> {
+    const body = await this.#request(name, expression, what, o);
+    const path = `/schedules/${part(name)}`;
+    const { schedule, warnings = [] } = await this.client.change<PutResponse>("PUT", path, body, callOptions(o));
+    this.#warn(name, warnings);
+    return { ...scheduleInfo(schedule), ...(warnings.length > 0 && { warnings }) };
+  }
+
+  #warn(name: string, warnings: readonly string[] = []): void {
+    for (const warning of warnings) this.client.link.logger.warn(`rowlock: schedule ${name}: ${warning}`);
+  }
+
+  async #request(
+    name: string,
+    expression: string | readonly string[],
+    what: object,
+    o: ScheduleOptions,
+  ): Promise<object> {
     checkOptions(o, this.client.link.logger);
     const body = {
       ...what,
@@ -329,14 +363,7 @@ export class Schedules {
       dry_run: o.dryRun || o.previewOnly,
     };
     await keepEncoding(this.client, name, what, o.signal);
-    const { schedule, warnings = [] } = await this.client.change<{ schedule: object; warnings?: string[] }>(
-      "PUT",
-      `/schedules/${part(name)}`,
-      body,
-      callOptions(o),
-    );
-    for (const warning of warnings) this.client.link.logger.warn(`rowlock: schedule ${name}: ${warning}`);
-    return { ...scheduleInfo(schedule), ...(warnings.length > 0 && { warnings }) };
+    return body;
   }
 
   async get(name: string, ...unused: []): Promise<ScheduleInfo> {
@@ -419,11 +446,13 @@ export class Schedules {
 }
 
 /** Names the schedule in a refusal. A worker declares its schedules at startup, where nothing else shows which request failed. */
-function declarationError(name: string, e: unknown): unknown {
-  if (!RowlockError.is(e) || (e.code !== "invalid" && e.reason !== "denied")) return e;
-  const advice = e.code === "denied" ? " (it needs the operator role on its task's queue)" : "";
-  const message = `schedule ${JSON.stringify(name)} cannot be declared${advice}: ${e.message}`;
-  return new RowlockError(e.code, message, { reason: e.reason, cause: e.cause });
+function naming<T>(name: string, request: Promise<T>): Promise<T> {
+  return request.catch((e: unknown) => {
+    if (!RowlockError.is(e) || (e.code !== "invalid" && e.reason !== "denied")) throw e;
+    const advice = e.code === "denied" ? " (it needs the operator role on its task's queue)" : "";
+    const message = `schedule ${JSON.stringify(name)} cannot be declared${advice}: ${e.message}`;
+    throw new RowlockError(e.code, message, { reason: e.reason, cause: e.cause });
+  });
 }
 
 function expressionText(expression: string | readonly string[]): string {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, it } from "node:test";
-import { type Client, RowlockError, schedule, type TaskOptions, task } from "@rowlock/sdk";
+import { type Client, type Logger, RowlockError, schedule, steps, type TaskOptions, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { progressOf } from "./programs.js";
 import { Server } from "./server.js";
@@ -13,9 +13,9 @@ before(async () => {
 });
 after(() => server?.stop());
 
-const clients: Record<string, () => Client> = {
-  "a server": () => server.client(),
-  "the test client": () => new TestClient(),
+const clients: Record<string, (options?: { logger: Logger }) => Client> = {
+  "a server": (options) => server.client(options),
+  "the test client": (options) => new TestClient(options),
 };
 const report = task<unknown>("report", { queue: "reports" });
 const isInvalid = (e: unknown): boolean => RowlockError.is(e, "invalid");
@@ -82,6 +82,36 @@ for (const [name, connect] of Object.entries(clients)) {
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { zone: "Mars/Gale" }), isInvalid);
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { deadline: 1 }), isInvalid);
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1, { queue: "a b" })), isInvalid);
+    });
+
+    it("stores no declared schedule if a later one is invalid", async () => {
+      const declared = [schedule("half-a", "@yearly", report.of(1)), schedule("half b", "@yearly", report.of(1))];
+      await assert.rejects(client.schedules.sync(declared), /"half b" cannot be declared/);
+      await assert.rejects(client.schedules.get("half-a"), { code: "not_found" });
+    });
+
+    it("skips a declared schedule that has ended, with one warning", async (t) => {
+      const warnings: string[] = [];
+      const own = connect({ logger: { info() {}, warn: (line) => warnings.push(String(line)) } });
+      t.after(() => own.close());
+      const ended = schedule("ended-campaign", "@daily", report.of(1), { endingAt: new Date("2020-01-01") });
+      for (const dryRun of [true, false]) {
+        await own.schedules.sync([ended, schedule("ended-backup", "@yearly", report.of(1))], { dryRun });
+        assert.match(warnings.splice(0).join("\n"), /^rowlock: schedule ended-campaign: it is skipped.*$/);
+      }
+      assert.deepEqual(await own.schedules.sync([], { prune: "ended-" }), { deleted: ["ended-backup"] });
+    });
+
+    it("waits for an initial backoff of a day, in a task and in a step", async () => {
+      const decline = () => Promise.reject(new Error("declined"));
+      for (const [queue, handler] of Object.entries({ day: decline, "day-step": () => steps.run("pay", decline) })) {
+        const charge = task("charge", { queue, backoff: { initial: "24h" } }, handler);
+        const { id } = await client.enqueue(charge);
+        await client.work(charge, { maxTasks: 1, stopOn: [] });
+        const due = (await client.steps(id)).find((e) => e.kind === "sleep")?.deadline ?? (await client.get(id)).runAt;
+        const hours = (Number(due) - Date.now()) / 3_600_000;
+        assert.ok(hours > 11.9 && hours < 24.1, `${queue}: ${hours} h`);
+      }
     });
 
     it("runs a worker with its queues, schedules, retries and events", async () => {

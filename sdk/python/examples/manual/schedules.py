@@ -20,9 +20,11 @@ if __name__ == "__main__":
     default_client().schedules.put("shop-old", "@yearly", call)
 
 # region sync
-schedule("shop-report", "@daily", report.new("{{nominal_date}}"))  # stores nothing yet
+# This stores nothing yet.
+schedule("shop-report", "@daily", report.new("{{nominal_date}}"), in_zone="Europe/Berlin")
 
 if __name__ == "__main__":
     apply_schedules(prune="shop-")  # or: python -m rowlock schedules MODULE --prune shop-
     # endregion
     assert [s.name for s in default_client().schedules.list()] == ["morning", "shop-report"]
+    assert default_client().schedules.get("shop-report").spec.time_zone == "Europe/Berlin"

@@ -8,6 +8,7 @@ import { errorOf, RowlockError } from "../errors.js";
 import { withFailureHandlers } from "../failure-handler.js";
 import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
+import { exponentialDelay } from "../options.js";
 import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
 import { MAX_MISSED } from "../steps/replay.js";
@@ -295,7 +296,7 @@ export class Memory implements Caller {
     ],
     ["GET /batches/([^/:]+)", "", ([id]) => ({ batch: this.#batchInfo(this.#batch(id)) })],
     ["POST /batches/([^/:]+):close", "", ([id]) => this.#closeBatch(this.#batch(id))],
-    ["PUT /schedules/([^/:]+)", SCHEDULE, ([name = ""], body) => this.#putSchedule(name, body)],
+    ["PUT /schedules/([^/:]+)", SCHEDULE, ([name = ""], body, query) => this.#putSchedule(name, body, query)],
     ["GET /schedules", "prefix", (_, __, query) => this.#listSchedules(query.get("prefix") ?? "")],
     ["GET /schedules/([^/:]+)", "", ([name]) => ({ schedule: this.#schedule(name) })],
     [
@@ -741,9 +742,12 @@ export class Memory implements Caller {
     return t.backoff ?? this.#queues.get(t.queue)?.backoff ?? undefined;
   }
 
-  #putSchedule(name: string, body: Record<string, unknown>): object {
+  #putSchedule(name: string, body: Record<string, unknown>, query: URLSearchParams): object {
     const { request_id: _, dry_run, ...rest } = body;
     validateSchedule({ ...rest, name });
+    const end = Date.parse((rest.spec as ApiSchedule["spec"])?.end_at ?? "");
+    if (query.has("skip_if_ended") && !this.schedules.has(name) && end < this.now)
+      return { skipped: true, warnings: ["it is skipped, because all its ticks are in the past"] };
     const schedule = {
       ...rest,
       name,
@@ -987,5 +991,5 @@ function sizeOf(base64 = ""): number {
 function backoff(failures: number, b: ApiNewTask["backoff"] = {}): number {
   const list = b.delays_seconds;
   if (list?.length) return (list[Math.min(failures, list.length) - 1] ?? 0) * 1000;
-  return 1000 * Math.min((b.initial_seconds || 1) * (b.multiplier || 2) ** (failures - 1), b.maximum_seconds || 3600);
+  return 1000 * exponentialDelay(failures, b);
 }

@@ -31,7 +31,7 @@ const NESTED: Record<string, string> = {
 
 /** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */
 export const SCHEDULE = `spec task workflow batch overlap paused dry_run misfire history_ticks max_runs max_failures deadline_seconds
-  revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
+  skip_if_ended revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
   live_workflow_ids live_batch_ids description health effective_deadline_seconds`;
 
 export function unsupported(what: string): RowlockError {

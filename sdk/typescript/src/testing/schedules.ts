@@ -6,7 +6,7 @@ import type { ApiNewTask } from "./records.js";
 /** The fields of a schedule that are interpreted, in the API's form. */
 export interface ApiSchedule {
   name: string;
-  spec?: { time_zone?: string };
+  spec?: { time_zone?: string; end_at?: string };
   task?: ApiNewTask;
   deadline_seconds?: number;
 }
