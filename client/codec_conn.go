@@ -81,6 +81,9 @@ func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 			}
 		}
 		return r, nil
+	case *rowlockv1.WriteStreamRequest:
+		r = proto.CloneOf(r)
+		return r, c.streamWrites(ctx, r.GetWrites())
 	case *rowlockv1.SignalTaskRequest:
 		r = proto.CloneOf(r)
 		return r, c.signal(ctx, r)
@@ -302,6 +305,11 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	case *rowlockv1.GetOutputResponse:
 		for _, chunk := range r.GetChunks() {
 			chunk.Data, _ = decodeData(ctx, c.codec, OutputSubject(chunk.GetTaskId()), chunk.GetData())
+		}
+	case *rowlockv1.ReadStreamResponse:
+		for _, e := range r.GetEvents() {
+			e.Data, _ = decodeData(ctx, c.codec, OutputSubject(r.GetTaskId()), e.GetData())
+			c.entries(ctx, e.GetEntry())
 		}
 	case *rowlockv1.ListStepsResponse:
 		c.entries(ctx, r.GetJournal().GetEntries()...)

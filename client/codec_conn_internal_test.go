@@ -41,7 +41,7 @@ var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "
 // codecConn must handle it if it is secret.
 var otherBytes = map[protoreflect.Name]bool{
 	"data": true, "sha256": true, "hash": true, "hash_before_first": true, "previous_hash": true, "steps": true, "version": true,
-	"since": true,
+	"since": true, "chunks": true,
 }
 
 // plant sets all secret fields of a message and its nested messages to text, and returns their number.

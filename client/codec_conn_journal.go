@@ -53,6 +53,18 @@ func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.Journ
 	return nil
 }
 
+// streamWrites encodes each chunk like task output.
+func (c *codecConn) streamWrites(ctx context.Context, writes []*rowlockv1.StreamWrite) (err error) {
+	for _, w := range writes {
+		for i, chunk := range w.GetChunks() {
+			if w.Chunks[i], err = encodeData(ctx, c.codec, OutputSubject(w.GetTaskId()), chunk); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // entries decodes the values and error details of journal entries.
 func (c *codecConn) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
 	for _, e := range entries {

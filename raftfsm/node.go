@@ -51,6 +51,7 @@ type Node struct {
 	memory       *memoryGuard
 	quotas       *quotaGuard
 	output       *output.Store // nil if this member stores no task output
+	streams      *output.Store // the text that steps stream; likewise
 	leaderHealth *leaderHealth
 	pacer        *disk.Pacer // throttles backups
 

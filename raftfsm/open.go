@@ -296,8 +296,8 @@ func isOnlyVoter(r *raft.Raft, id raft.ServerID) bool {
 // closeFiles closes the resources that open acquired.
 func (n *Node) closeFiles() error {
 	var errs []error
-	if n.output != nil {
-		errs = append(errs, n.output.Close())
+	for _, o := range n.outputStores() {
+		errs = append(errs, o.Close())
 	}
 	if n.network != nil {
 		errs = append(errs, n.network.Close())

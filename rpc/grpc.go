@@ -133,7 +133,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 		agreedNow: s.cfg.AgreedNow, backups: s.cfg.Backups, peers: s.peers,
 	})
 	pb.RegisterWorkerServiceServer(g, s.workers)
-	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.AgreedNow})
+	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, streams: s.streams, limits: s.cfg.Limits, now: s.cfg.AgreedNow})
 	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.AgreedNow})
 	pb.RegisterBackupServiceServer(g, s.backups)
 	pb.RegisterWatchServiceServer(g, s.watch)

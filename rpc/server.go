@@ -24,6 +24,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/enqueueconn"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
+	"github.com/rowlock/rowlock/rpc/internal/stepstream"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -41,6 +42,7 @@ type Server struct {
 	backups    *backupService
 	activity   *activity.Recorder
 	output     *output.Service
+	streams    *stepstream.Service
 	alerts     *alert.Keeper
 	health     *health.Server
 	grpc       *grpc.Server
@@ -93,6 +95,7 @@ func New(cfg Config) (*Server, error) {
 	})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.output.ShareBy(s.guard.Teams)
+	s.streams = stepstream.New(cfg.Node, s.watch)
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.UseNetwork(cfg.AlertNetwork)

@@ -9,6 +9,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/internal/stepstream"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,6 +22,7 @@ type stepService struct {
 	pb.UnimplementedStepServiceServer
 	node    node.StepKeeper
 	workers *work.Service
+	streams *stepstream.Service
 	limits  message.Limits
 	now     func() time.Time
 }
@@ -128,6 +130,11 @@ func (s *stepService) ListSteps(ctx context.Context, req *pb.ListStepsRequest) (
 		return nil, err
 	}
 	return out, nil
+}
+
+// ReadStream returns the next events of a step's stream.
+func (s *stepService) ReadStream(ctx context.Context, req *pb.ReadStreamRequest) (*pb.ReadStreamResponse, error) {
+	return s.streams.Read(ctx, req)
 }
 
 // listedJournal returns the requested page and the task's queue.

@@ -76,6 +76,7 @@ func (s *stepService) CompleteStep(ctx context.Context, req *pb.CompleteStepRequ
 	case item.Code != task.OK:
 		return nil, &fault.Task{ID: c.ID, Code: item.Code, State: item.State}
 	}
+	s.streams.Changed(c.ID)
 	return &pb.CompleteStepResponse{State: message.States[item.State]}, nil
 }
 

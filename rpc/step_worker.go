@@ -20,6 +20,11 @@ func (s *stepService) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.
 	return s.workers.Suspend(ctx, req)
 }
 
+// WriteStream stores the text that running steps stream.
+func (s *stepService) WriteStream(ctx context.Context, req *pb.WriteStreamRequest) (*pb.WriteStreamResponse, error) {
+	return s.streams.Write(ctx, req)
+}
+
 // ReadJournal returns a page of the journal of a leased task.
 func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalRequest) (*pb.ReadJournalResponse, error) {
 	id, err := message.TaskID("task_id", req.GetTaskId())
@@ -147,6 +152,7 @@ func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, b
 			refusal := writeRefusal(w, item)
 			if refusal == nil {
 				refusal = s.setResult(ctx, out, &res, i, budget)
+				s.streams.Written(ctx, w, &res.Written[i])
 			}
 			if refusal != nil {
 				out.Error = fault.Part(refusal)

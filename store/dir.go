@@ -81,6 +81,9 @@ func (d Dir) Images() string { return d.path(imagesName) }
 // Output returns the directory of task output. See package output.
 func (d Dir) Output() string { return d.path(outputName) }
 
+// Streams returns the directory of the text that steps stream, which has the format of task output.
+func (d Dir) Streams() string { return filepath.Join(d.Output(), "streams") }
+
 // Activity returns the path of the activity history, from which the dashboard draws its charts.
 func (d Dir) Activity() string { return d.path(activityName) }
 

@@ -52,7 +52,7 @@ type Config struct {
 	RefusePlain bool
 	// StepAsRun gives the deprecated steps.Step and steps.Do, and 'rowlock step run', the rules of steps.Run.
 	StepAsRun bool
-	// NoOutput disables sending Task.Output and Task.Logger output to the servers.
+	// NoOutput disables sending Task.Output and Task.Logger output, and the text of steps.Stream, to the servers.
 	NoOutput bool
 	// Logger receives messages about lost connections and leases, failed tasks and rejected outcomes, as well as what handlers write to
 	// Task.Logger. The default is slog.Default(); use slog.New(slog.DiscardHandler) to disable logging.

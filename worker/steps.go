@@ -13,7 +13,7 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
 		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,
-		Log: l, Warner: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun,
+		Log: l, Warner: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun, Streams: w.streamSender,
 	})
 }
 

@@ -25,6 +25,7 @@ type Worker struct {
 	journals     *journal.Remote
 	journalCache *journal.Cache
 	outputSender *outputSender // nil if Config.NoOutput is set
+	streamSender *streamSender
 
 	ran       atomic.Bool
 	table     *leaseTable
@@ -63,6 +64,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 	}
 	w.journalCache = journal.NewCache(journal.CacheBytes)
 	w.outputSender = newOutputSender(config, rowlockv1.NewOutputServiceClient(c.Conn()))
+	w.streamSender = newStreamSender(config, rowlockv1.NewStepServiceClient(c.Conn()))
 	w.table = newLeaseTable(config, w.wake)
 	w.table.onTaskLimit = func() { w.done <- "it has reached its task limit" }
 	return w, nil
@@ -113,6 +115,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	linked, unlink := context.WithCancel(base)
 	var background sync.WaitGroup
 	background.Go(func() { w.monitorSession(linked) })
+	background.Go(func() { w.streamSender.run(linked) })
 	if w.outputSender != nil {
 		background.Go(func() { w.outputSender.run(linked) })
 	}

@@ -75,7 +75,7 @@ var required = map[string]string{
 	"OutputChunk.attempt": "1", "OutputChunk.sequence": "2", "OutputChunk.data": "x", "WatchRequest.after": "oldest",
 	"pattern": "billing.*",
 	"writes":  "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
-	"CompleteStepRequest.name": "f", "seen_at": "",
+	"CompleteStepRequest.name": "f", "step": "n", "StreamWrite.run": "1", "StreamWrite.chunks": "x", "seen_at": "",
 	"target": "", "HoldTarget.fair_key": "k", "SetKeyLimitsRequest.keys": "", "KeyLimits.fair_key": "k", "KeyLimits.max_running": "1",
 }
 

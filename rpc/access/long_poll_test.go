@@ -23,6 +23,7 @@ func TestLongPollsEndWithTheirToken(t *testing.T) {
 			pb.WorkerService_Lease_FullMethodName:    &pb.LeaseRequest{WaitSeconds: 60},
 			pb.WorkerService_Exchange_FullMethodName: &pb.ExchangeRequest{WaitSeconds: 60, MaxTasks: 1},
 			pb.WatchService_WaitTask_FullMethodName:  &pb.WaitTaskRequest{},
+			pb.StepService_ReadStream_FullMethodName: &pb.ReadStreamRequest{},
 		} {
 			name := string(req.ProtoReflect().Descriptor().Name())
 			for change, want := range map[string]codes.Code{"revoked": codes.Unauthenticated, "restricted": codes.Unavailable} {

@@ -124,6 +124,8 @@ var rules = map[string]rule{
 	pb.StepService_ListSteps_FullMethodName:     {Observe, named},
 	pb.StepService_RetryFromStep_FullMethodName: {Operate, named},
 	pb.StepService_CompleteStep_FullMethodName:  {Operate, named},
+	pb.StepService_WriteStream_FullMethodName:   {Work, named},
+	pb.StepService_ReadStream_FullMethodName:    {Read, named},
 
 	pb.ClusterService_GetStatus_FullMethodName:          {Observe, membership},
 	pb.ClusterService_ListMembers_FullMethodName:        {Observe, somewhere},

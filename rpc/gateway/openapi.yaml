@@ -37,6 +37,8 @@ openapiOptions:
     - {message: rowlock.v1.SignalTaskRequest, option: {jsonSchema: {required: [name]}}}
     - {message: rowlock.v1.RetryFromStepRequest, option: {jsonSchema: {required: [name]}}}
     - {message: rowlock.v1.CompleteStepRequest, option: {jsonSchema: {required: [name]}}}
+    - {message: rowlock.v1.WriteStreamRequest, option: {jsonSchema: {required: [writes]}}}
+    - {message: rowlock.v1.StreamWrite, option: {jsonSchema: {required: [task_id, token, step, run]}}}
     - {message: rowlock.v1.OutputChunk, option: {jsonSchema: {required: [task_id, token, attempt, sequence]}}}
     - {message: rowlock.v1.StartOperationRequest, option: {jsonSchema: {required: [action]}}}
     - {message: rowlock.v1.CountOperationRequest, option: {jsonSchema: {required: [action]}}}

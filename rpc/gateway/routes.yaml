@@ -238,6 +238,11 @@ http:
     - selector: rowlock.v1.StepService.CompleteStep
       post: /v1/tasks/{task_id}:complete-step
       body: "*"
+    - selector: rowlock.v1.StepService.WriteStream
+      post: /v1/streams:write
+      body: "*"
+    - selector: rowlock.v1.StepService.ReadStream
+      get: /v1/tasks/{task_id}/stream
 
     # Operations on many tasks
     - selector: rowlock.v1.OperationService.StartOperation

@@ -17,7 +17,7 @@ import (
 // IsLong reports whether the caller controls the duration of a unary request. Streams are always long.
 func IsLong(method string, req any) bool {
 	switch method {
-	case pb.WatchService_WaitTask_FullMethodName:
+	case pb.WatchService_WaitTask_FullMethodName, pb.StepService_ReadStream_FullMethodName:
 		return true
 	case pb.WorkerService_Lease_FullMethodName:
 		lease, ok := req.(*pb.LeaseRequest)

@@ -75,6 +75,61 @@ func (JournalWrite_Reopen) EnumDescriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{0, 0}
 }
 
+type StreamEvent_Type int32
+
+const (
+	StreamEvent_unspecified StreamEvent_Type = 0
+	// Append data to the text.
+	StreamEvent_text StreamEvent_Type = 1
+	// The step starts over. Discard the text.
+	StreamEvent_restart StreamEvent_Type = 2
+	// The step is done, and its value replaces the text. No event follows.
+	StreamEvent_result StreamEvent_Type = 3
+)
+
+// Enum value maps for StreamEvent_Type.
+var (
+	StreamEvent_Type_name = map[int32]string{
+		0: "unspecified",
+		1: "text",
+		2: "restart",
+		3: "result",
+	}
+	StreamEvent_Type_value = map[string]int32{
+		"unspecified": 0,
+		"text":        1,
+		"restart":     2,
+		"result":      3,
+	}
+)
+
+func (x StreamEvent_Type) Enum() *StreamEvent_Type {
+	p := new(StreamEvent_Type)
+	*p = x
+	return p
+}
+
+func (x StreamEvent_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (StreamEvent_Type) Descriptor() protoreflect.EnumDescriptor {
+	return file_rpc_rowlockv1_step_proto_enumTypes[1].Descriptor()
+}
+
+func (StreamEvent_Type) Type() protoreflect.EnumType {
+	return &file_rpc_rowlockv1_step_proto_enumTypes[1]
+}
+
+func (x StreamEvent_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use StreamEvent_Type.Descriptor instead.
+func (StreamEvent_Type) EnumDescriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{22, 0}
+}
+
 // JournalWrite creates an entry, unless one with its kind and name exists. Only a checkpoint is overwritten. The write is atomic.
 type JournalWrite struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1402,6 +1457,455 @@ func (x *CompleteStepResponse) GetReplayed() bool {
 	return false
 }
 
+// StreamWrite continues the text of a run, which is one call of a step's function.
+type StreamWrite struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The lease's token.
+	Token uint64 `protobuf:"fixed64,2,opt,name=token,proto3" json:"token,omitempty"`
+	// The step's name, and the iteration of that name; see Journal.iterations.
+	Step      string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	Iteration uint32 `protobuf:"varint,4,opt,name=iteration,proto3" json:"iteration,omitempty"`
+	// At least 1, and higher for each later run in the lease. The text of a later run replaces that of an earlier one.
+	Run uint32 `protobuf:"varint,5,opt,name=run,proto3" json:"run,omitempty"`
+	// The number of the run's chunks that precede these. Chunks that the leader already has, or that would leave a gap, are ignored.
+	After uint32 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
+	// UTF-8 text, in chunks of 1 byte to 128 KiB that end between characters. A worker with payload keys encrypts each like task output.
+	Chunks        [][]byte `protobuf:"bytes,7,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamWrite) Reset() {
+	*x = StreamWrite{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamWrite) ProtoMessage() {}
+
+func (x *StreamWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamWrite.ProtoReflect.Descriptor instead.
+func (*StreamWrite) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *StreamWrite) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *StreamWrite) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *StreamWrite) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *StreamWrite) GetIteration() uint32 {
+	if x != nil {
+		return x.Iteration
+	}
+	return 0
+}
+
+func (x *StreamWrite) GetRun() uint32 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *StreamWrite) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *StreamWrite) GetChunks() [][]byte {
+	if x != nil {
+		return x.Chunks
+	}
+	return nil
+}
+
+type WriteStreamRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 1,000 writes, with up to 1,000 chunks in all.
+	Writes        []*StreamWrite `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteStreamRequest) Reset() {
+	*x = WriteStreamRequest{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteStreamRequest) ProtoMessage() {}
+
+func (x *WriteStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteStreamRequest.ProtoReflect.Descriptor instead.
+func (*WriteStreamRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *WriteStreamRequest) GetWrites() []*StreamWrite {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+type WriteStreamResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result per write, in request order.
+	Results       []*StreamWriteResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteStreamResponse) Reset() {
+	*x = WriteStreamResponse{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteStreamResponse) ProtoMessage() {}
+
+func (x *WriteStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteStreamResponse.ProtoReflect.Descriptor instead.
+func (*WriteStreamResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *WriteStreamResponse) GetResults() []*StreamWriteResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type StreamWriteResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the run's chunks that the leader has. Continue after them. A new leader has none, so keep them until the run ends.
+	Stored uint32 `protobuf:"varint,1,opt,name=stored,proto3" json:"stored,omitempty"`
+	// Send no more text of this run. The reasons are stale_token, not_found, invalid, feature_level, no_output, stream_full and
+	// too_many_streams.
+	Error         *Status `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamWriteResult) Reset() {
+	*x = StreamWriteResult{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamWriteResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamWriteResult) ProtoMessage() {}
+
+func (x *StreamWriteResult) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamWriteResult.ProtoReflect.Descriptor instead.
+func (*StreamWriteResult) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *StreamWriteResult) GetStored() uint32 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
+}
+
+func (x *StreamWriteResult) GetError() *Status {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+type ReadStreamRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The step's name.
+	Step string `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	// The position of an event or a response. Empty starts at the beginning of the step's current iteration, and does not wait.
+	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	// How long to wait for an event, up to 60. The default is 30.
+	WaitSeconds   float64 `protobuf:"fixed64,4,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadStreamRequest) Reset() {
+	*x = ReadStreamRequest{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadStreamRequest) ProtoMessage() {}
+
+func (x *ReadStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadStreamRequest.ProtoReflect.Descriptor instead.
+func (*ReadStreamRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReadStreamRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *ReadStreamRequest) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *ReadStreamRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ReadStreamRequest) GetWaitSeconds() float64 {
+	if x != nil {
+		return x.WaitSeconds
+	}
+	return 0
+}
+
+type ReadStreamResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In order. Empty if the wait timed out.
+	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// The position after the events.
+	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	// The task's ID in its canonical form.
+	TaskId        string `protobuf:"bytes,3,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadStreamResponse) Reset() {
+	*x = ReadStreamResponse{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadStreamResponse) ProtoMessage() {}
+
+func (x *ReadStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadStreamResponse.ProtoReflect.Descriptor instead.
+func (*ReadStreamResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ReadStreamResponse) GetEvents() []*StreamEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ReadStreamResponse) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+func (x *ReadStreamResponse) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+// StreamEvent is a change to what the reader of a step's stream shows.
+type StreamEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  StreamEvent_Type       `protobuf:"varint,1,opt,name=type,proto3,enum=rowlock.v1.StreamEvent_Type" json:"type,omitempty"`
+	// The position to resume after. It is valid on every member, and has only digits and dots.
+	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	// For text, one chunk as the worker sent it.
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// For the result, the step's entry with its value.
+	Entry         *JournalEntry `protobuf:"bytes,4,opt,name=entry,proto3" json:"entry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamEvent) Reset() {
+	*x = StreamEvent{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamEvent) ProtoMessage() {}
+
+func (x *StreamEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamEvent.ProtoReflect.Descriptor instead.
+func (*StreamEvent) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *StreamEvent) GetType() StreamEvent_Type {
+	if x != nil {
+		return x.Type
+	}
+	return StreamEvent_unspecified
+}
+
+func (x *StreamEvent) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+func (x *StreamEvent) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetEntry() *JournalEntry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
 var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
@@ -1537,7 +2041,42 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x14CompleteStepResponse\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed2\xb4\x04\n" +
+	"\t_replayed\"\xae\x01\n" +
+	"\vStreamWrite\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x1c\n" +
+	"\titeration\x18\x04 \x01(\rR\titeration\x12\x10\n" +
+	"\x03run\x18\x05 \x01(\rR\x03run\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\rR\x05after\x12\x16\n" +
+	"\x06chunks\x18\a \x03(\fR\x06chunks\"E\n" +
+	"\x12WriteStreamRequest\x12/\n" +
+	"\x06writes\x18\x01 \x03(\v2\x17.rowlock.v1.StreamWriteR\x06writes\"N\n" +
+	"\x13WriteStreamResponse\x127\n" +
+	"\aresults\x18\x01 \x03(\v2\x1d.rowlock.v1.StreamWriteResultR\aresults\"U\n" +
+	"\x11StreamWriteResult\x12\x16\n" +
+	"\x06stored\x18\x01 \x01(\rR\x06stored\x12(\n" +
+	"\x05error\x18\x02 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"y\n" +
+	"\x11ReadStreamRequest\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12!\n" +
+	"\fwait_seconds\x18\x04 \x01(\x01R\vwaitSeconds\"z\n" +
+	"\x12ReadStreamResponse\x12/\n" +
+	"\x06events\x18\x01 \x03(\v2\x17.rowlock.v1.StreamEventR\x06events\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\tR\bposition\x12\x17\n" +
+	"\atask_id\x18\x03 \x01(\tR\x06taskId\"\xdb\x01\n" +
+	"\vStreamEvent\x120\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1c.rowlock.v1.StreamEvent.TypeR\x04type\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\tR\bposition\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12.\n" +
+	"\x05entry\x18\x04 \x01(\v2\x18.rowlock.v1.JournalEntryR\x05entry\":\n" +
+	"\x04Type\x12\x0f\n" +
+	"\vunspecified\x10\x00\x12\b\n" +
+	"\x04text\x10\x01\x12\v\n" +
+	"\arestart\x10\x02\x12\n" +
+	"\n" +
+	"\x06result\x10\x032\xd1\x05\n" +
 	"\vStepService\x12Q\n" +
 	"\fWriteJournal\x12\x1f.rowlock.v1.WriteJournalRequest\x1a .rowlock.v1.WriteJournalResponse\x12N\n" +
 	"\vReadJournal\x12\x1e.rowlock.v1.ReadJournalRequest\x1a\x1f.rowlock.v1.ReadJournalResponse\x12B\n" +
@@ -1546,7 +2085,10 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"SignalTask\x12\x1d.rowlock.v1.SignalTaskRequest\x1a\x1e.rowlock.v1.SignalTaskResponse\x12H\n" +
 	"\tListSteps\x12\x1c.rowlock.v1.ListStepsRequest\x1a\x1d.rowlock.v1.ListStepsResponse\x12T\n" +
 	"\rRetryFromStep\x12 .rowlock.v1.RetryFromStepRequest\x1a!.rowlock.v1.RetryFromStepResponse\x12Q\n" +
-	"\fCompleteStep\x12\x1f.rowlock.v1.CompleteStepRequest\x1a .rowlock.v1.CompleteStepResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\fCompleteStep\x12\x1f.rowlock.v1.CompleteStepRequest\x1a .rowlock.v1.CompleteStepResponse\x12N\n" +
+	"\vWriteStream\x12\x1e.rowlock.v1.WriteStreamRequest\x1a\x1f.rowlock.v1.WriteStreamResponse\x12K\n" +
+	"\n" +
+	"ReadStream\x12\x1d.rowlock.v1.ReadStreamRequest\x1a\x1e.rowlock.v1.ReadStreamResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_step_proto_rawDescOnce sync.Once
@@ -1560,75 +2102,93 @@ func file_rpc_rowlockv1_step_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_step_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_rpc_rowlockv1_step_proto_goTypes = []any{
 	(JournalWrite_Reopen)(0),      // 0: rowlock.v1.JournalWrite.Reopen
-	(*JournalWrite)(nil),          // 1: rowlock.v1.JournalWrite
-	(*WriteJournalRequest)(nil),   // 2: rowlock.v1.WriteJournalRequest
-	(*WriteJournalResponse)(nil),  // 3: rowlock.v1.WriteJournalResponse
-	(*JournalWriteResult)(nil),    // 4: rowlock.v1.JournalWriteResult
-	(*ReadJournalRequest)(nil),    // 5: rowlock.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),   // 6: rowlock.v1.ReadJournalResponse
-	(*SuspendRequest)(nil),        // 7: rowlock.v1.SuspendRequest
-	(*SuspendResponse)(nil),       // 8: rowlock.v1.SuspendResponse
-	(*SignalTaskRequest)(nil),     // 9: rowlock.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),    // 10: rowlock.v1.SignalTaskResponse
-	(*ListStepsRequest)(nil),      // 11: rowlock.v1.ListStepsRequest
-	(*ListStepsResponse)(nil),     // 12: rowlock.v1.ListStepsResponse
-	(*RetryFromStepRequest)(nil),  // 13: rowlock.v1.RetryFromStepRequest
-	(*RetryFromStepResponse)(nil), // 14: rowlock.v1.RetryFromStepResponse
-	(*CompleteStepRequest)(nil),   // 15: rowlock.v1.CompleteStepRequest
-	(*CompleteStepResponse)(nil),  // 16: rowlock.v1.CompleteStepResponse
-	(JournalEntry_Kind)(0),        // 17: rowlock.v1.JournalEntry.Kind
-	(*structpb.Value)(nil),        // 18: google.protobuf.Value
-	(*NewTask)(nil),               // 19: rowlock.v1.NewTask
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*JournalEntry)(nil),          // 21: rowlock.v1.JournalEntry
-	(*Status)(nil),                // 22: rowlock.v1.Status
-	(*Journal)(nil),               // 23: rowlock.v1.Journal
-	(*Suspension)(nil),            // 24: rowlock.v1.Suspension
-	(Task_State)(0),               // 25: rowlock.v1.Task.State
+	(StreamEvent_Type)(0),         // 1: rowlock.v1.StreamEvent.Type
+	(*JournalWrite)(nil),          // 2: rowlock.v1.JournalWrite
+	(*WriteJournalRequest)(nil),   // 3: rowlock.v1.WriteJournalRequest
+	(*WriteJournalResponse)(nil),  // 4: rowlock.v1.WriteJournalResponse
+	(*JournalWriteResult)(nil),    // 5: rowlock.v1.JournalWriteResult
+	(*ReadJournalRequest)(nil),    // 6: rowlock.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),   // 7: rowlock.v1.ReadJournalResponse
+	(*SuspendRequest)(nil),        // 8: rowlock.v1.SuspendRequest
+	(*SuspendResponse)(nil),       // 9: rowlock.v1.SuspendResponse
+	(*SignalTaskRequest)(nil),     // 10: rowlock.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),    // 11: rowlock.v1.SignalTaskResponse
+	(*ListStepsRequest)(nil),      // 12: rowlock.v1.ListStepsRequest
+	(*ListStepsResponse)(nil),     // 13: rowlock.v1.ListStepsResponse
+	(*RetryFromStepRequest)(nil),  // 14: rowlock.v1.RetryFromStepRequest
+	(*RetryFromStepResponse)(nil), // 15: rowlock.v1.RetryFromStepResponse
+	(*CompleteStepRequest)(nil),   // 16: rowlock.v1.CompleteStepRequest
+	(*CompleteStepResponse)(nil),  // 17: rowlock.v1.CompleteStepResponse
+	(*StreamWrite)(nil),           // 18: rowlock.v1.StreamWrite
+	(*WriteStreamRequest)(nil),    // 19: rowlock.v1.WriteStreamRequest
+	(*WriteStreamResponse)(nil),   // 20: rowlock.v1.WriteStreamResponse
+	(*StreamWriteResult)(nil),     // 21: rowlock.v1.StreamWriteResult
+	(*ReadStreamRequest)(nil),     // 22: rowlock.v1.ReadStreamRequest
+	(*ReadStreamResponse)(nil),    // 23: rowlock.v1.ReadStreamResponse
+	(*StreamEvent)(nil),           // 24: rowlock.v1.StreamEvent
+	(JournalEntry_Kind)(0),        // 25: rowlock.v1.JournalEntry.Kind
+	(*structpb.Value)(nil),        // 26: google.protobuf.Value
+	(*NewTask)(nil),               // 27: rowlock.v1.NewTask
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(*JournalEntry)(nil),          // 29: rowlock.v1.JournalEntry
+	(*Status)(nil),                // 30: rowlock.v1.Status
+	(*Journal)(nil),               // 31: rowlock.v1.Journal
+	(*Suspension)(nil),            // 32: rowlock.v1.Suspension
+	(Task_State)(0),               // 33: rowlock.v1.Task.State
 }
 var file_rpc_rowlockv1_step_proto_depIdxs = []int32{
-	17, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
-	18, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
-	19, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
+	25, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
+	26, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
+	27, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
 	0,  // 3: rowlock.v1.JournalWrite.reopen:type_name -> rowlock.v1.JournalWrite.Reopen
-	20, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
-	1,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
-	4,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
-	21, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
-	22, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
-	21, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
-	23, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
-	24, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
-	25, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
-	18, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
-	19, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
-	23, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
-	21, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
-	18, // 17: rowlock.v1.CompleteStepRequest.result_json:type_name -> google.protobuf.Value
-	25, // 18: rowlock.v1.CompleteStepResponse.state:type_name -> rowlock.v1.Task.State
-	2,  // 19: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
-	5,  // 20: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
-	7,  // 21: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
-	9,  // 22: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
-	11, // 23: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
-	13, // 24: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
-	15, // 25: rowlock.v1.StepService.CompleteStep:input_type -> rowlock.v1.CompleteStepRequest
-	3,  // 26: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
-	6,  // 27: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
-	8,  // 28: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
-	10, // 29: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
-	12, // 30: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
-	14, // 31: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
-	16, // 32: rowlock.v1.StepService.CompleteStep:output_type -> rowlock.v1.CompleteStepResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	28, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
+	2,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
+	5,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
+	29, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
+	30, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
+	29, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
+	31, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
+	32, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
+	33, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
+	26, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
+	27, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
+	31, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
+	29, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
+	26, // 17: rowlock.v1.CompleteStepRequest.result_json:type_name -> google.protobuf.Value
+	33, // 18: rowlock.v1.CompleteStepResponse.state:type_name -> rowlock.v1.Task.State
+	18, // 19: rowlock.v1.WriteStreamRequest.writes:type_name -> rowlock.v1.StreamWrite
+	21, // 20: rowlock.v1.WriteStreamResponse.results:type_name -> rowlock.v1.StreamWriteResult
+	30, // 21: rowlock.v1.StreamWriteResult.error:type_name -> rowlock.v1.Status
+	24, // 22: rowlock.v1.ReadStreamResponse.events:type_name -> rowlock.v1.StreamEvent
+	1,  // 23: rowlock.v1.StreamEvent.type:type_name -> rowlock.v1.StreamEvent.Type
+	29, // 24: rowlock.v1.StreamEvent.entry:type_name -> rowlock.v1.JournalEntry
+	3,  // 25: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
+	6,  // 26: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
+	8,  // 27: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
+	10, // 28: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
+	12, // 29: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
+	14, // 30: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
+	16, // 31: rowlock.v1.StepService.CompleteStep:input_type -> rowlock.v1.CompleteStepRequest
+	19, // 32: rowlock.v1.StepService.WriteStream:input_type -> rowlock.v1.WriteStreamRequest
+	22, // 33: rowlock.v1.StepService.ReadStream:input_type -> rowlock.v1.ReadStreamRequest
+	4,  // 34: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
+	7,  // 35: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
+	9,  // 36: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
+	11, // 37: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
+	13, // 38: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
+	15, // 39: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
+	17, // 40: rowlock.v1.StepService.CompleteStep:output_type -> rowlock.v1.CompleteStepResponse
+	20, // 41: rowlock.v1.StepService.WriteStream:output_type -> rowlock.v1.WriteStreamResponse
+	23, // 42: rowlock.v1.StepService.ReadStream:output_type -> rowlock.v1.ReadStreamResponse
+	34, // [34:43] is the sub-list for method output_type
+	25, // [25:34] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_step_proto_init() }
@@ -1649,8 +2209,8 @@ func file_rpc_rowlockv1_step_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_step_proto_rawDesc), len(file_rpc_rowlockv1_step_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   16,
+			NumEnums:      2,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

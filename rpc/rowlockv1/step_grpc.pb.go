@@ -26,6 +26,8 @@ const (
 	StepService_ListSteps_FullMethodName     = "/rowlock.v1.StepService/ListSteps"
 	StepService_RetryFromStep_FullMethodName = "/rowlock.v1.StepService/RetryFromStep"
 	StepService_CompleteStep_FullMethodName  = "/rowlock.v1.StepService/CompleteStep"
+	StepService_WriteStream_FullMethodName   = "/rowlock.v1.StepService/WriteStream"
+	StepService_ReadStream_FullMethodName    = "/rowlock.v1.StepService/ReadStream"
 )
 
 // StepServiceClient is the client API for StepService service.
@@ -53,6 +55,13 @@ type StepServiceClient interface {
 	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
 	// refused. It requires feature level 9.
 	CompleteStep(ctx context.Context, in *CompleteStepRequest, opts ...grpc.CallOption) (*CompleteStepResponse, error)
+	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
+	// to retry, and each write has its own result. It requires feature level 10.
+	WriteStream(ctx context.Context, in *WriteStreamRequest, opts ...grpc.CallOption) (*WriteStreamResponse, error)
+	// ReadStream waits for the text that a step streams, and finally for its result. Repeat it with the position from the response.
+	// If no result will come, it fails with FAILED_PRECONDITION and the reason step_failed, step_cancelled, step_forgotten, task_ended or
+	// value_omitted.
+	ReadStream(ctx context.Context, in *ReadStreamRequest, opts ...grpc.CallOption) (*ReadStreamResponse, error)
 }
 
 type stepServiceClient struct {
@@ -133,6 +142,26 @@ func (c *stepServiceClient) CompleteStep(ctx context.Context, in *CompleteStepRe
 	return out, nil
 }
 
+func (c *stepServiceClient) WriteStream(ctx context.Context, in *WriteStreamRequest, opts ...grpc.CallOption) (*WriteStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteStreamResponse)
+	err := c.cc.Invoke(ctx, StepService_WriteStream_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *stepServiceClient) ReadStream(ctx context.Context, in *ReadStreamRequest, opts ...grpc.CallOption) (*ReadStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadStreamResponse)
+	err := c.cc.Invoke(ctx, StepService_ReadStream_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StepServiceServer is the server API for StepService service.
 // All implementations must embed UnimplementedStepServiceServer
 // for forward compatibility.
@@ -158,6 +187,13 @@ type StepServiceServer interface {
 	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
 	// refused. It requires feature level 9.
 	CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error)
+	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
+	// to retry, and each write has its own result. It requires feature level 10.
+	WriteStream(context.Context, *WriteStreamRequest) (*WriteStreamResponse, error)
+	// ReadStream waits for the text that a step streams, and finally for its result. Repeat it with the position from the response.
+	// If no result will come, it fails with FAILED_PRECONDITION and the reason step_failed, step_cancelled, step_forgotten, task_ended or
+	// value_omitted.
+	ReadStream(context.Context, *ReadStreamRequest) (*ReadStreamResponse, error)
 	mustEmbedUnimplementedStepServiceServer()
 }
 
@@ -188,6 +224,12 @@ func (UnimplementedStepServiceServer) RetryFromStep(context.Context, *RetryFromS
 }
 func (UnimplementedStepServiceServer) CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CompleteStep not implemented")
+}
+func (UnimplementedStepServiceServer) WriteStream(context.Context, *WriteStreamRequest) (*WriteStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WriteStream not implemented")
+}
+func (UnimplementedStepServiceServer) ReadStream(context.Context, *ReadStreamRequest) (*ReadStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadStream not implemented")
 }
 func (UnimplementedStepServiceServer) mustEmbedUnimplementedStepServiceServer() {}
 func (UnimplementedStepServiceServer) testEmbeddedByValue()                     {}
@@ -336,6 +378,42 @@ func _StepService_CompleteStep_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StepService_WriteStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WriteStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StepServiceServer).WriteStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StepService_WriteStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StepServiceServer).WriteStream(ctx, req.(*WriteStreamRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StepService_ReadStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StepServiceServer).ReadStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StepService_ReadStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StepServiceServer).ReadStream(ctx, req.(*ReadStreamRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StepService_ServiceDesc is the grpc.ServiceDesc for StepService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -370,6 +448,14 @@ var StepService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CompleteStep",
 			Handler:    _StepService_CompleteStep_Handler,
+		},
+		{
+			MethodName: "WriteStream",
+			Handler:    _StepService_WriteStream_Handler,
+		},
+		{
+			MethodName: "ReadStream",
+			Handler:    _StepService_ReadStream_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

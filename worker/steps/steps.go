@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
@@ -124,6 +125,11 @@ func IdempotencyKey(ctx context.Context, name string) string {
 	}
 	return j.IdempotencyKey(name)
 }
+
+// Stream returns a writer for a preview of a step's result, such as the answer of a language model, which client.Client.Stream reads while
+// the step runs. ctx must be the context of the step's function; otherwise, and after the function has returned, the text is discarded.
+// Write UTF-8. Writes never block or fail, and are safe for concurrent use. The first 1 MiB of each run of the function is sent.
+func Stream(ctx context.Context) io.Writer { return journal.Stream(ctx) }
 
 // Parallel runs branches concurrently, each with its own context, and returns when all have returned. A branch that waits does not stop
 // the others. If any branch fails, Parallel returns the joined errors, and a waiting branch does not continue unless a retry

@@ -20,6 +20,8 @@ import (
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
 // safe for concurrent use, so signals can also be sent during a run. The zero value is empty.
 type Journal struct {
+	streams streams
+
 	mu      sync.Mutex // guards what follows
 	machine *machine   // nil until it is needed
 	taskID  string

@@ -141,7 +141,7 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit tim
 		}
 		ctx = view.Start(ctx, journal.Attempt{
 			Task: lease, Store: store{j}, Codec: &keyring.Keyring{}, TraceContext: &t.TraceContext, Cancel: func(error) {},
-			Goroutine: goroutine, Patience: patience, StepAsRun: a.stepAsRun,
+			Goroutine: goroutine, Patience: patience, StepAsRun: a.stepAsRun, Streams: &j.streams,
 		})
 		outcome := worker.Try(ctx, handler, &t, e.progress)
 		cancel()

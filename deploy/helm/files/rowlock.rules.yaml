@@ -60,7 +60,7 @@ groups:
       # The Prometheus Operator sets its own service label, and renames Rowlock's to exported_service.
       - alert: RowlockSlowAPI
         expr: >-
-          histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask|JoinCluster"}[5m]))) > 0.5
+          histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask|ReadStream|JoinCluster"}[5m]))) > 0.5
           and sum by (cluster, namespace, service, exported_service, method) (increase(api_request_duration_seconds_bucket{job="rowlock", le="+Inf"}[5m]))
           - sum by (cluster, namespace, service, exported_service, method) (increase(api_request_duration_seconds_bucket{job="rowlock", le="0.5"}[5m])) >= 10
         for: 5m

@@ -15,4 +15,6 @@ const (
 	LevelFailureHandlers = 10
 	// LevelFailureStreaks adds the field delay_requested of a journal write.
 	LevelFailureStreaks = 10
+	// LevelStreams adds the streams of steps.
+	LevelStreams = 10
 )

@@ -44,7 +44,7 @@ func policyOf(d protoreflect.MessageDescriptor) policy {
 		return policy{class: reserved}
 	case "LeaseRequest":
 		return policy{class: reserved, maxSize: tiny, longLived: true}
-	case "WaitTaskRequest", "SaveBackupRequest", "CheckMemberRequest", "VacuumMemberRequest":
+	case "WaitTaskRequest", "ReadStreamRequest", "SaveBackupRequest", "CheckMemberRequest", "VacuumMemberRequest":
 		return policy{maxSize: tiny, longLived: true}
 	case "WatchRequest":
 		return policy{maxSize: small, longLived: true}

@@ -22,7 +22,7 @@ func NewMetrics() *Metrics {
 	m := &Metrics{
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{Name: "rowlock_watchers", Help: "Open watch streams on this " +
 			"member (limit 256)."}),
-		waiters: prometheus.NewGauge(prometheus.GaugeOpts{Name: "rowlock_task_waiters", Help: "WaitTask requests waiting on this " +
+		waiters: prometheus.NewGauge(prometheus.GaugeOpts{Name: "rowlock_task_waiters", Help: "WaitTask and ReadStream requests waiting on this " +
 			"member (limit 10,000)."}),
 		live: prometheus.NewGauge(prometheus.GaugeOpts{Name: "rowlock_live_streams", Help: "Open live streams on this member, " +
 			"such as those of dashboards (limit 1,000)."}),

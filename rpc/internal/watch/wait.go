@@ -28,12 +28,9 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 	if err != nil {
 		return nil, err
 	}
-	wait := defaultWait
-	if seconds := req.GetWaitSeconds(); seconds != 0 {
-		if math.IsNaN(seconds) || seconds < 0 || seconds > maxWait {
-			return nil, fault.Invalid("wait_seconds must be 0 to %d", maxWait)
-		}
-		wait = time.Duration(seconds * float64(time.Second))
+	wait, err := WaitDuration(req.GetWaitSeconds())
+	if err != nil {
+		return nil, err
 	}
 	leaves, ok := message.ParseState(req.GetLeavesState())
 	if !ok && req.GetLeavesState() != pb.Task_unspecified || leaves.Finished() {
@@ -54,6 +51,52 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 		return nil, context.Cause(ctx)
 	}
 	return out, err
+}
+
+// WaitDuration validates and converts the field wait_seconds.
+func WaitDuration(seconds float64) (time.Duration, error) {
+	switch {
+	case seconds == 0:
+		return defaultWait, nil
+	case math.IsNaN(seconds) || seconds < 0 || seconds > maxWait:
+		return 0, fault.Invalid("wait_seconds must be 0 to %d", maxWait)
+	}
+	return time.Duration(seconds * float64(time.Second)), nil
+}
+
+// Await makes a request of another service wait on the leader for up to d. It calls check at once, and again when the task changes its
+// state or the channel from the last call is closed. It returns when check returns no channel.
+func (s *Service) Await(ctx context.Context, id task.ID, d time.Duration, check func(context.Context) (<-chan struct{}, error)) error {
+	team := access.From(ctx).Team()
+	if !s.waiters.Take(team, 1) {
+		return fault.ErrWaiters
+	}
+	defer s.waiters.Release(team, 1)
+	ctx, end := s.Within(ctx)
+	defer end()
+	sub := s.dispatcher.subscribe(&task.EventFilter{IDs: map[task.ID]struct{}{id: {}}}, func(*task.Event) bool { return true })
+	defer s.dispatcher.unsubscribe(sub)
+	s.metrics.waiters.Inc()
+	defer s.metrics.waiters.Dec()
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	for {
+		changed, err := check(ctx)
+		if changed == nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-sub.woken:
+			s.dispatcher.collect(sub)
+		case <-s.dispatcher.notLeader():
+			return node.NotLeader(s.node)
+		case <-timer.C:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // checkCheckpoint validates the fields of a wait for a checkpoint.

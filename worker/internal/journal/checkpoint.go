@@ -157,15 +157,20 @@ func (j *Journal) IdempotencyKey(name string) string {
 	if s := j.slots[key{pb.JournalEntry_step, name}]; s != nil {
 		name = cmp.Or(s.keyName, name)
 	}
-	var iteration uint32
-	for prefix, n := range j.iterations {
-		if strings.HasPrefix(name, prefix) {
-			iteration = max(iteration, n)
-		}
-	}
+	iteration := j.iterationOf(name)
 	prefix := cmp.Or(j.attempt.Task.GetKeyPrefix(), j.attempt.Task.GetId())
 	if iteration == 0 {
 		return prefix + "/" + name
 	}
 	return fmt.Sprintf("%s.%d/%s", prefix, iteration, name)
+}
+
+// iterationOf returns the current iteration of a step's name. The caller holds mu.
+func (j *Journal) iterationOf(name string) (iteration uint32) {
+	for prefix, n := range j.iterations {
+		if strings.HasPrefix(name, prefix) {
+			iteration = max(iteration, n)
+		}
+	}
+	return iteration
 }

@@ -5,6 +5,7 @@ package journal
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,6 +53,8 @@ type Attempt struct {
 	Cache *Cache // may be nil
 	Codec client.Codec
 	Log   FailureLog // may be nil
+	// Streams, which may be nil, receives the text that steps stream.
+	Streams Streams
 	// Warner, which may be nil, is told of a mistake in the handler.
 	Warner Warner
 	// Postponer is needed only below feature level 6.
@@ -105,6 +108,7 @@ type Journal struct {
 	open       []*failure         // the delivered failures that do not stand yet
 	standing   []*failure
 
+	streamed        uint32        // the number of runs of steps that have opened a stream
 	recorded        bool          // the attempt has recorded work
 	pause           time.Duration // the servers ask for a snooze instead of another step
 	cancelRequested bool          // a graceful cancellation waits to be delivered
@@ -131,6 +135,9 @@ type scope struct {
 	owner   Goroutine // the goroutine that runs the handler or the branch
 
 	abandon <-chan struct{} // set for a candidate; closed when it has lost
+
+	stream   io.WriteCloser // of the step's function, once it has asked for it
+	returned bool           // that function has returned or was abandoned
 
 	active  int     // operations in progress, including the parked waits
 	started int     // operations so far

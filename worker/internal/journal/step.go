@@ -139,7 +139,9 @@ func (c *stepCall) admit(inner context.Context) error {
 // run makes one attempt of a step, and records its value.
 func (c *stepCall) run(fn Func) ([]byte, error) {
 	j, k := c.journal, c.slot.key
-	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, &scope{journal: j, step: k.name}))
+	own := &scope{journal: j, step: k.name}
+	defer own.endStream()
+	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, own))
 	defer release()
 	inner := c.startRunning(detached)
 	defer c.endRunning()
@@ -150,6 +152,7 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	j.startedStep.Store(true)
 	limit, begin := j.limitOf(c.Options), time.Now()
 	value, timedOut, err := j.call(inner, limit, c.abandonable(intercepted(c.ctx, k.name, fn)))
+	own.endStream()
 	c.endRunning()
 	if c.abandon != nil && wraps(err, errAbandoned) {
 		return nil, err
