@@ -79,6 +79,9 @@ type QueueSettings struct {
 	// DeadLetterRetention is how long the dead letters in this queue are kept. If zero, they stay. Members of workflows and batches never
 	// expire.
 	DeadLetterRetention time.Duration
+	// KeepStepValues makes the tasks that finish in this queue keep the values of their steps, up to 1 MiB for each task. Otherwise they keep
+	// only checkpoints and values of up to 256 bytes.
+	KeepStepValues bool
 }
 
 // RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period. One period
@@ -124,11 +127,12 @@ func (s QueueSettings) MarshalJSON() ([]byte, error) {
 		DeadLetterQueue string         `json:"dead_letter_queue"`
 
 		DeadLetterRetention float64 `json:"dead_letter_retention_seconds,omitzero"`
+		KeepStepValues      bool    `json:"keep_step_values,omitzero"`
 	}{
 		s.MaxAttempts, s.MaxWorkerDeaths, s.Timeout.Seconds(), s.TTL.Seconds(), s.Backoff, s.Retention.Seconds(),
 		s.RetentionBytes, s.RetentionTasks,
 		s.MaxRunning, s.KeyMaxRunning, s.Rate, s.KeyRate, s.FairWeights, s.PriorityAging.Seconds(), s.StickyWait.Seconds(),
-		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue, s.DeadLetterRetention.Seconds(),
+		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue, s.DeadLetterRetention.Seconds(), s.KeepStepValues,
 	})
 }
 

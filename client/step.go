@@ -26,7 +26,7 @@ type Step struct {
 	Value      []byte `json:"value,omitempty"`
 	ValueBytes int    `json:"value_bytes,omitempty"` // as stored
 	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps only its small values and
-	// its checkpoints.
+	// its checkpoints, unless its queue has KeepStepValues.
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Error        string    `json:"error,omitempty"`
 	StartedAt    time.Time `json:"started_at,omitzero"`
@@ -70,7 +70,8 @@ func (s Step) Decode(value any) error {
 		return fmt.Errorf("the value can't be decoded: %w", s.ValueErr)
 	}
 	if s.ValueOmitted {
-		return fmt.Errorf("the value of %s %q was omitted from the response", s.Kind, s.Name)
+		return fmt.Errorf("the value of %s %q was omitted from the response; a finished task keeps large values only with its "+
+			"queue's KeepStepValues, and up to 1 MiB in total", s.Kind, s.Name)
 	}
 	if raw, ok := value.(*Bytes); ok {
 		*raw = bytes.Clone(s.Value)

@@ -32,7 +32,7 @@ func queueSettings(in *pb.QueueSettings) (out task.QueueSettings, err error) {
 			return out, err
 		}
 	}
-	out.RetentionBytes, out.RetentionTasks = in.GetRetentionBytes(), in.GetRetentionTasks()
+	out.RetentionBytes, out.RetentionTasks, out.KeepStepValues = in.GetRetentionBytes(), in.GetRetentionTasks(), in.GetKeepStepValues()
 	if err := setQueueLimits(&out, in); err != nil {
 		return out, err
 	}
@@ -66,6 +66,7 @@ func settingsFields(names []string, s *task.QueueSettings) (fields task.Settings
 		{"max_bytes", task.FieldMaxBytes, s.MaxBytes != 0},
 		{"dead_letter_queue", task.FieldDeadLetterQueue, s.DeadLetterQueue != ""},
 		{"dead_letter_retention_seconds", task.FieldDeadLetterRetention, s.DeadLetterRetention != 0},
+		{"keep_step_values", task.FieldKeepStepValues, s.KeepStepValues},
 	}
 	for _, f := range table {
 		if len(names) == 0 && f.set {
@@ -190,6 +191,6 @@ func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
 		MaxRunning: s.MaxRunning, Rate: viewRate(s.Rate), KeyMaxRunning: s.KeyMaxRunning, KeyRate: viewRate(s.KeyRate),
 		FairWeights: viewWeights(s.FairWeights), PriorityAgingSeconds: message.Seconds(s.PriorityAging), StickyWaitSeconds: message.Seconds(s.StickyWait),
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
-		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention),
+		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention), KeepStepValues: s.KeepStepValues,
 	}
 }

@@ -58,7 +58,7 @@ func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
 			return t, err
 		}
 		t.record = f.StoredRecord(valueReader(values.get, func(err error) {
-			w.logger.Warn("omitting a damaged checkpoint from the history", "task", f.ID, "error", err)
+			w.logger.Warn("omitting a damaged journal value from the history", "task", f.ID, "error", err)
 		}))
 	}
 	key := taskKey(f.ID)

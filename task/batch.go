@@ -366,7 +366,7 @@ func (m *Machine) stepBatchCancel() bool {
 		b.cursor = r.id
 		if r.state != DeadLetter && m.batchOf(r) == b.id {
 			targets = append(targets, s)
-			planned += m.transitionBytes(r, Cancelled)
+			planned += m.transitionBytes(r, Cancelled) + m.stepValueBytes(r)
 		}
 		return true
 	})

@@ -101,6 +101,7 @@ func sampleCommands() []task.Command {
 		}},
 		&task.SetQueue{Queue: "s", Fields: 1<<11 - 1, Settings: task.QueueSettings{MaxTasks: 1000, MaxBytes: 1 << 20, DeadLetterQueue: "dead"}},
 		&task.SetQueue{Queue: "s", Fields: task.FieldDeadLetterRetention, Settings: task.QueueSettings{DeadLetterRetention: hour}},
+		&task.SetQueue{Queue: "s", Fields: task.FieldKeepStepValues, Settings: task.QueueSettings{KeepStepValues: true}},
 		&task.Enqueue{Tasks: []task.NewTask{{
 			Queue: "s", Kind: "b", UniqueKey: "d", UniqueMode: task.UniqueDebounce, Delay: second, MaxWait: hour, MaxAttempts: 1, TTL: 1,
 		}}},

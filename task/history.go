@@ -50,7 +50,7 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 		q.cancelled++
 	}
 	f := Finished{ID: r.id, Sequence: q.history.next}
-	m.scratch, f.missing = m.keepCheckpoints(m.appendFinished(m.scratch[:0], r, q, to, worker, result), r)
+	m.scratch, f.missing = m.keepValues(m.appendFinished(m.scratch[:0], r, q, to, worker, result), r)
 	f.Record = m.dirty.copyBytes(m.scratch)
 	switch {
 	case r.payload != 0:

@@ -79,6 +79,8 @@ func (w *JournalWrite) UsesStepRules() bool {
 // Level returns the lowest feature level that has the write's fields, apart from those of its child.
 func (w *JournalWrite) Level() uint32 {
 	switch {
+	case w.Reopen == ReopenAlways:
+		return levelStepValues
 	case w.DelayRequested:
 		return LevelFailureStreaks
 	case w.PlainSleep || w.SaveNumber != 0:
@@ -244,7 +246,7 @@ func (c *WriteJournal) decode(r *reader) {
 	}
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
+		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenAlways))), r.numbers(), r.numbers()
 		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
 		var hasAttempt, hasSaveNumber bool
 		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt, &w.PlainSleep, &hasSaveNumber)

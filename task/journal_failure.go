@@ -36,6 +36,9 @@ const (
 	ReopenNever Reopen = iota
 	ReopenByRetry
 	ReopenByOperator
+	// ReopenAlways reopens the step at once, so that every later attempt runs it, unless an operator supplies its result first. Workers use
+	// it for a value that cannot be stored. It requires Run and levelStepValues.
+	ReopenAlways
 )
 
 func (e entry) mark() entryMark { return entryMark(e[entryFlags] & entryMarkBits >> entryMarkShift) }
@@ -52,7 +55,7 @@ func (w *JournalWrite) failureMark() entryMark {
 	switch {
 	case w.Reopen == ReopenByRetry:
 		return markByRetry
-	case w.Reopen == ReopenByOperator:
+	case w.Reopen == ReopenByOperator || w.Reopen == ReopenAlways:
 		return markByOperator
 	case w.ConfirmsFailures:
 		return markConfirmed

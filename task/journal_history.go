@@ -5,38 +5,68 @@ import (
 	"slices"
 )
 
-// The history keeps a journal without its external values, except for those of checkpoints, which become inline values of the history
-// record. Apply cannot read a value that is only in the state file, so such a value stays external until the record is written there.
+// The history keeps some of a journal's external values, which become inline values of the history record: those of checkpoints and, if the
+// task finishes in a queue with KeepStepValues, the others too. Apply cannot read a value that is only in the state file, so such a value
+// stays external until the record is written there.
 //
 // Invariant: the set of kept values, and the size that is charged to the history, do not depend on which values are in memory.
 
-// Limits on the checkpoints of a finished task. Apply depends on them, so changing one requires a feature level.
+// Limits on the values of a finished task, as they are stored, which includes the overhead of encryption. Apply depends on them, so
+// changing one requires a feature level.
 const (
-	// maxKeptCheckpoint is the size of one value as it is stored, which includes the overhead of encryption.
+	// maxKeptCheckpoint is the size of a checkpoint that is kept without KeepStepValues.
 	maxKeptCheckpoint = 128 << 10
-	// maxKeptCheckpoints is the total size of the external values that a task keeps.
-	maxKeptCheckpoints = 1 << 20
+	// maxKeptValues is the total size of the external values that a task keeps.
+	maxKeptValues = 1 << 20
 )
 
-// keptCheckpoints returns the sorted numbers of the checkpoints whose external values the history keeps. Smaller values come first, so that
-// large states do not displace a status.
-func (j journal) keptCheckpoints() (numbers []uint32) {
+// keepRank says which values are kept first.
+type keepRank uint8
+
+const (
+	rankCheckpoint keepRank = iota // kept in every queue, so KeepStepValues never displaces one
+	rankOther
+	rankChild // the child has its result too
+)
+
+func (e entry) keepRank() keepRank {
+	switch {
+	case e.kind() == EntryCheckpoint && e.valueLen() <= maxKeptCheckpoint:
+		return rankCheckpoint
+	case e.kind() == EntryChild:
+		return rankChild
+	}
+	return rankOther
+}
+
+// keptValues returns the sorted numbers of the entries whose external values the history keeps. Within a rank, smaller values come first,
+// so that large states do not displace a status.
+func (j journal) keptValues(keepSteps bool) (numbers []uint32) {
 	var candidates []entry
 	for _, e := range j.all() {
-		if e.kind() == EntryCheckpoint && e.has(entryExternal) && e.valueLen() <= maxKeptCheckpoint {
+		if e.has(entryExternal) && (keepSteps || e.keepRank() == rankCheckpoint) {
 			candidates = append(candidates, e)
 		}
 	}
-	slices.SortStableFunc(candidates, func(a, b entry) int { return cmp.Compare(a.valueLen(), b.valueLen()) })
-	size := 0
+	slices.SortStableFunc(candidates, func(a, b entry) int {
+		return cmp.Or(cmp.Compare(a.keepRank(), b.keepRank()), cmp.Compare(a.valueLen(), b.valueLen()))
+	})
+	room := maxKeptValues
 	for _, e := range candidates {
-		if size += e.valueLen(); size > maxKeptCheckpoints {
-			break
+		if e.valueLen() <= room {
+			numbers, room = append(numbers, e.number()), room-e.valueLen()
 		}
-		numbers = append(numbers, e.number())
 	}
 	slices.Sort(numbers)
 	return numbers
+}
+
+// stepValueBytes returns an upper bound on the values that KeepStepValues adds to the history if the task finishes now.
+func (m *Machine) stepValueBytes(r *record) int {
+	if !m.queueOf(r).settings.KeepStepValues {
+		return 0
+	}
+	return min(int(m.journalOf(r).get(journalValueBytes)), maxKeptValues)
 }
 
 // missingValues describes the values that a history record lacks, because they are only in the state file.
@@ -66,14 +96,14 @@ func (j journal) appendInlined(b []byte, numbers []uint32, value func(entry) []b
 	return b, missing
 }
 
-// keepCheckpoints adds the cached values of a finishing task's checkpoints to its history record, and returns the record and what it still
-// lacks, or nil.
-func (m *Machine) keepCheckpoints(record []byte, r *record) ([]byte, *missingValues) {
+// keepValues adds the cached values that a finishing task keeps to its history record, and returns the record and what it still lacks, or
+// nil.
+func (m *Machine) keepValues(record []byte, r *record) ([]byte, *missingValues) {
 	if r.flags&flagJournal == 0 || m.level < levelKeptCheckpoints {
 		return record, nil
 	}
 	j := m.journalOf(r)
-	numbers, before := j.keptCheckpoints(), len(record)
+	numbers, before := j.keptValues(m.queueOf(r).settings.KeepStepValues), len(record)
 	if len(numbers) == 0 {
 		return record, nil
 	}
@@ -118,7 +148,7 @@ func (f *Finished) StoredRecord(read ValueReader) []byte {
 	return b
 }
 
-// LacksValues reports whether t has just finished, and some of its checkpoints have their values only in the state file. ReadJournal omits
+// LacksValues reports whether t has just finished, and some of the values that it keeps are only in the state file. ReadJournal omits
 // those values until FillValues is called.
 func (t *Task) LacksValues() bool { return t.missing != nil }
 

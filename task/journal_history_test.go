@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -13,12 +14,23 @@ func checkpointWrite(name string, size int) task.JournalWrite {
 	return task.JournalWrite{Kind: task.EntryCheckpoint, Name: name, Value: bytes.Repeat([]byte(name[:1]), size)}
 }
 
+func largeWrite(name string, size int) task.JournalWrite {
+	w := checkpointWrite(name, size)
+	w.Kind = task.EntryStep
+	return w
+}
+
+func keepStepValues(queue string, keep bool) *task.SetQueue {
+	return &task.SetQueue{Queue: queue, Fields: task.FieldKeepStepValues, Settings: task.QueueSettings{KeepStepValues: keep}}
+}
+
 // finishedWith completes a task after the writes, and returns it from the disk together with the size of the history. evict says before
 // which write, if any, the values leave memory.
 func finishedWith(t *testing.T, level uint32, evict int, writes ...task.JournalWrite) (task.Task, uint64) {
 	t.Helper()
 	s := newStepping(t)
 	s.do(&task.RaiseFeatureLevel{Level: level})
+	s.do(keepStepValues("q", true)) // refused below level 10
 	l := s.begin(task.NewTask{})
 	for i, w := range append(writes, stepWrite("last", "")) {
 		if i == evict {
@@ -50,10 +62,9 @@ func keptValues(t *testing.T, finished *task.Task) (names []string) {
 	return names
 }
 
-func TestFinishedTaskKeepsItsCheckpoints(t *testing.T) {
+func TestFinishedTaskKeepsItsValues(t *testing.T) {
 	t.Parallel()
-	step := checkpointWrite("step", 400)
-	step.Kind = task.EntryStep
+	step := largeWrite("step", 400)
 	var large []task.JournalWrite
 	for i := range 8 {
 		large = append(large, checkpointWrite(fmt.Sprint(i), 128<<10))
@@ -67,30 +78,104 @@ func TestFinishedTaskKeepsItsCheckpoints(t *testing.T) {
 		"latest value":  {9, []task.JournalWrite{checkpointWrite("status", 500), step, checkpointWrite("status", 400)}, "[status]"},
 		"size of one":   {9, []task.JournalWrite{checkpointWrite("fits", 128<<10), checkpointWrite("exceeds", 128<<10+1)}, "[fits]"},
 		"size in total": {9, append(large, checkpointWrite("status", 400)), "[0 1 2 3 4 5 6 status]"},
+
+		"steps":             {10, []task.JournalWrite{step, checkpointWrite("large", 128<<10+1)}, "[step large]"},
+		"largest step":      {10, []task.JournalWrite{largeWrite("fits", 1<<20), largeWrite("small", 256)}, "[fits small]"},
+		"smallest first":    {10, []task.JournalWrite{largeWrite("exceeds", 1<<20-399), step}, "[step]"},
+		"checkpoints first": {10, append([]task.JournalWrite{step}, large...), "[0 1 2 3 4 5 6 7]"},
 	} {
 		finished, _ := finishedWith(t, test.level, -1, test.writes...)
 		same(t, name, fmt.Sprint(keptValues(t, &finished)), test.want)
 	}
 }
 
-// TestKeptCheckpointsDoNotDependOnEviction compares members that have all, some or none of the values in memory when the task finishes.
-func TestKeptCheckpointsDoNotDependOnEviction(t *testing.T) {
+// TestKeptValuesDoNotDependOnEviction compares members that have all, some or none of the values in memory when the task finishes.
+func TestKeptValuesDoNotDependOnEviction(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(9, 1))
-	for range 30 {
+	for round := range uint32(30) {
+		level := 9 + round%2
 		var writes []task.JournalWrite
 		size := 0
 		for i := range 1 + random.IntN(6) {
 			writes = append(writes, checkpointWrite(fmt.Sprint(i), 1+random.IntN(1000)))
+			if level == 10 && random.IntN(3) > 0 {
+				writes[i].Kind = task.EntryStep
+			}
 			size += len(writes[i].Value)
 		}
-		cached, charged := finishedWith(t, 9, -1, writes...)
-		evicted, alsoCharged := finishedWith(t, 9, 1+random.IntN(len(writes)), writes...)
+		cached, charged := finishedWith(t, level, -1, writes...)
+		evicted, alsoCharged := finishedWith(t, level, 1+random.IntN(len(writes)), writes...)
 		same(t, "kept values", len(keptValues(t, &cached)), len(writes))
 		same(t, "journal", evicted.ReadJournal(0, 1<<30), cached.ReadJournal(0, 1<<30))
 		same(t, "size of the history", alsoCharged, charged)
 		if charged < uint64(size) {
 			t.Fatalf("size of the history: got %d, want at least %d", charged, size)
 		}
+	}
+}
+
+func TestKeptValuesFollowTheQueueInWhichTheTaskFinishes(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		commands []task.Command
+		move     bool
+		want     string
+	}{
+		"never set":       {nil, false, "[]"},
+		"set":             {[]task.Command{keepStepValues("q", true)}, false, "[step message]"},
+		"reset":           {[]task.Command{keepStepValues("q", true), keepStepValues("q", false)}, false, "[]"},
+		"moved out of it": {[]task.Command{keepStepValues("q", true)}, true, "[]"},
+		"moved into it":   {[]task.Command{keepStepValues("other", true)}, true, "[step message]"},
+	} {
+		s := newStepping(t)
+		s.do(&task.RaiseFeatureLevel{Level: 10})
+		l := s.begin(task.NewTask{})
+		s.write(l, largeWrite("step", 400))
+		s.signal(l.ID, "message", strings.Repeat("m", 500))
+		s.finish(l, task.OutcomeFailPermanent, "no")
+		for _, c := range test.commands {
+			s.apply(c)
+		}
+		if s.reload(); test.move {
+			s.apply(&task.Move{Queue: "other", IDs: []task.ID{l.ID}})
+		}
+		s.do(&task.Cancel{IDs: []task.ID{l.ID}})
+		finished := s.get(l.ID)
+		finished.FillValues(s.replicas[0].disk.journalValue)
+		same(t, name, fmt.Sprint(keptValues(t, &finished)), test.want)
+	}
+}
+
+func TestResultsOfChildrenAreKeptLast(t *testing.T) {
+	t.Parallel()
+	s := newStepping(t)
+	s.do(&task.RaiseFeatureLevel{Level: 10})
+	s.do(keepStepValues("q", true))
+	l := s.begin(task.NewTask{})
+	s.write(l, largeWrite("step", 1<<20-500))
+	for _, name := range []string{"first", "late"} {
+		s.write(l, childWrite(name))
+		s.finish(s.next(), task.OutcomeComplete, strings.Repeat(name[:1], 400))
+	}
+	s.do(&task.Cancel{IDs: []task.ID{l.ID}})
+	finished := s.get(l.ID)
+	finished.FillValues(s.replicas[0].disk.journalValue)
+	same(t, "kept values", fmt.Sprint(keptValues(t, &finished)), "[step first]")
+}
+
+func TestCancelledBatchKeepsValuesWithinTheByteBudget(t *testing.T) {
+	t.Parallel()
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: 10})
+	d.do(keepStepValues("q", true))
+	batch, step := d.created(&task.CreateBatch{}), task.JournalEntry{Kind: task.EntryStep, State: task.EntryDone, Name: "s", Value: largest}
+	for range largeTasks {
+		d.add(task.NewTask{Queue: "q", Batch: batch, Steps: []task.JournalEntry{step}})
+	}
+	d.do(&task.CancelBatch{ID: batch})
+	d.do(&task.Tick{})
+	if kept := d.queue("q").History.Bytes; kept == 0 || kept > task.WorkBytes+2<<20 {
+		t.Errorf("one Tick wrote %d bytes to the history, want about %d", kept, task.WorkBytes)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 // Rerun is what a new task takes over from the finished task that it repeats.
 type Rerun struct {
-	// Steps is the initial journal. The history keeps only small values and checkpoints, so other entries have Omitted set.
+	// Steps is the initial journal. An entry whose value the history did not keep has Omitted set.
 	Steps []JournalEntry
 	// Removed has the entries that the operator asked to repeat, by position and without values.
 	Removed  []JournalEntry

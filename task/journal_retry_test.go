@@ -74,3 +74,21 @@ func TestRetryReopensOnlyTheLastStepFailure(t *testing.T) {
 		l = s.next()
 	}
 }
+
+// TestFailureThatIsReopenedAtOnceNeverStands covers a worker that dies before it can report that a step's value could not be stored.
+func TestFailureThatIsReopenedAtOnceNeverStands(t *testing.T) {
+	s := newStepping(t)
+	s.do(&task.RaiseFeatureLevel{Level: 9})
+	l, w := s.begin(task.NewTask{}), failedWrite("tool")
+	w.Value, w.Run, w.ConfirmsFailures, w.Reopen = []byte("too large"), true, true, task.ReopenAlways
+	_, code := s.try(l, w)
+	same(t, "write at level 9", code, task.Invalid)
+	s.do(&task.RaiseFeatureLevel{Level: 10})
+	s.write(l, w)
+	s.finish(l, task.OutcomeCrash, "")
+	s.reload()
+	e := s.replicas[0].journal(t, l.ID)[0]
+	same(t, "reopened, and confirmed", []bool{e.Reopened, e.Confirmed}, []bool{true, false})
+	same(t, "complete the step", s.apply(&task.CompleteStep{ID: l.ID, Name: "tool"}).Items[0].Code, task.OK)
+	s.journal(l.ID, "tool done")
+}

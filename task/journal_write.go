@@ -330,6 +330,7 @@ func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child It
 	if state != EntryPending {
 		j = m.setEntry(r, j, offset, state, m.now, value)
 		j.at(offset).setMark(mark)
+		j.at(offset)[entryFlags] |= byte(b2i(w.Reopen == ReopenAlways)) * entryReopened
 	} else if w.Until != 0 {
 		j.at(offset).setMark(markAbsolute)
 	}

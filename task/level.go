@@ -254,6 +254,8 @@ const (
 	// LevelFailureStreaks: a queue records its failures since its last success; see failure_streak.go. It introduces
 	// JournalWrite.DelayRequested.
 	LevelFailureStreaks uint32 = protocol.LevelFailureStreaks
+	// levelStepValues introduces QueueSettings.KeepStepValues and ReopenAlways.
+	levelStepValues uint32 = protocol.LevelStepValues
 	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
 	LevelEnqueuer = level10
 )

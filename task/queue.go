@@ -102,11 +102,13 @@ func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
 func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
 
-// level ignores a reset of DeadLetterRetention, which members of any level can apply by doing nothing.
+// level ignores a reset of DeadLetterRetention or KeepStepValues, which members of any level can apply by doing nothing.
 func (c *SetQueue) level() uint32 {
 	switch {
 	case c.Settings.DeadLetterRetention != 0:
 		return levelDeadLetterRetention
+	case c.Settings.KeepStepValues:
+		return levelStepValues
 	case c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0:
 		return LevelFeatures
 	}
@@ -115,7 +117,7 @@ func (c *SetQueue) level() uint32 {
 
 func (c *SetQueue) apply(m *Machine) Result {
 	expires := c.Settings.DeadLetterRetention != 0
-	if expires && m.level < levelDeadLetterRetention {
+	if expires && m.level < levelDeadLetterRetention || c.Settings.KeepStepValues && m.level < levelStepValues {
 		return Result{Code: Invalid}
 	}
 	q, code := m.queueFor(c.Queue)

@@ -34,6 +34,8 @@ type QueueSettings struct {
 	DeadLetterQueue string
 	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 means no limit.
 	DeadLetterRetention Duration
+	// KeepStepValues makes the tasks that finish in this queue keep the values in their journals; see journal_history.go.
+	KeepStepValues bool
 }
 
 // KeyWeight is how many tasks of a fair key are leased in one turn (1 to 1000).
@@ -66,6 +68,7 @@ const (
 	FieldMaxBytes
 	FieldDeadLetterQueue
 	FieldDeadLetterRetention
+	FieldKeepStepValues
 
 	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects dispatch.
 	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
@@ -127,6 +130,7 @@ var settingsFields = []struct {
 	{FieldMaxBytes, func(to, from *QueueSettings) { to.MaxBytes = from.MaxBytes }},
 	{FieldDeadLetterQueue, func(to, from *QueueSettings) { to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue) }},
 	{FieldDeadLetterRetention, func(to, from *QueueSettings) { to.DeadLetterRetention = from.DeadLetterRetention }},
+	{FieldKeepStepValues, func(to, from *QueueSettings) { to.KeepStepValues = from.KeepStepValues }},
 }
 
 // weightOf returns how many tasks of a fair key are leased in one turn.
@@ -178,6 +182,7 @@ const (
 	tagHistoryCorrection
 	tagDeadLetterRetention
 	tagFailureStreak
+	tagKeepStepValues
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {
@@ -217,6 +222,9 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.DeadLetterRetention != 0 {
 		b = appendInt(append(b, tagDeadLetterRetention), s.DeadLetterRetention)
 	}
+	if s.KeepStepValues {
+		b = append(b, tagKeepStepValues)
+	}
 	return b
 }
 
@@ -249,6 +257,8 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 		if s.DeadLetterRetention = r.int(); s.DeadLetterRetention <= 0 {
 			r.fail()
 		}
+	case tagKeepStepValues:
+		s.KeepStepValues = true
 	default:
 		r.fail()
 	}

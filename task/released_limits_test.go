@@ -86,7 +86,7 @@ func TestLevel9LimitsAreFrozen(t *testing.T) {
 		"hold reason":           {MaxHoldReason, 256},
 		"IDs per second":        {idsPerSecond, 1 << 20},
 		"kept checkpoint":       {maxKeptCheckpoint, 128 << 10},
-		"kept checkpoint bytes": {maxKeptCheckpoints, 1 << 20},
+		"kept checkpoint bytes": {maxKeptValues, 1 << 20},
 		"missed steps":          {MaxMissedSteps, 10},
 		"renewer of a session":  {maxRenewer, 1 << 10},
 		"schedule note reason":  {MaxScheduleReason, 256},

@@ -65,6 +65,7 @@ type QueueSettings struct {
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"`
 
 	DeadLetterRetentionSeconds float64 `json:"dead_letter_retention_seconds,omitempty"`
+	KeepStepValues             bool    `json:"keep_step_values,omitempty"`
 }
 
 // Rate is a limit on how fast tasks start.
@@ -207,6 +208,9 @@ func (s QueueSettings) table(t *Table) {
 		t.Pair("retention size", Size(s.RetentionBytes))
 	}
 	count("retention tasks", s.RetentionTasks)
+	if s.KeepStepValues {
+		t.Pair("keep step values", "yes")
+	}
 	count("max running", uint64(s.MaxRunning))
 	t.Pair("rate", s.Rate.text())
 	count("max running of a key", uint64(s.KeyMaxRunning))

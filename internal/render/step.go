@@ -72,6 +72,15 @@ func (s Step) Table(table *Table, now time.Time) {
 	table.Pair("number", fmt.Sprint(s.Number))
 	table.Pair("saved", Clock(s.FinishedAt, now))
 	table.Pair("value", s.value(payloadShown))
+	table.Pair("omitted", WhyOmitted(s))
+}
+
+// WhyOmitted explains the omitted values of entries. It returns "" if there are none.
+func WhyOmitted(entries ...Step) string {
+	if !slices.ContainsFunc(entries, func(s Step) bool { return s.ValueOmitted }) {
+		return ""
+	}
+	return "a finished task keeps large values only with 'queue set --keep-step-values', up to 1 MiB in total; viewers see no values"
 }
 
 // value returns up to limit characters of the entry's value, or says that it was omitted.
@@ -277,6 +286,7 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	for _, s := range shown {
 		table.Pair(s.kind(), strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(retrying), s.detail(now)), ": "))
 	}
+	table.Pair("omitted", WhyOmitted(shown...))
 	if int(j.Total) > len(shown) {
 		table.Pair("steps", fmt.Sprintf("%d in total: see 'rowlock task steps %s'", j.Total, id))
 	}

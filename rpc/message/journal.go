@@ -18,6 +18,9 @@ const (
 	JournalPage = task.MaxEntryValue + 4<<10
 )
 
+// keptValues explains a missing value. It names both causes, because the queue's setting may have changed since the task finished.
+const keptValues = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
+
 var entryKinds = [...]pb.JournalEntry_Kind{
 	task.EntryStep: pb.JournalEntry_step, task.EntryCheckpoint: pb.JournalEntry_checkpoint, task.EntrySleep: pb.JournalEntry_sleep,
 	task.EntrySignal: pb.JournalEntry_signal, task.EntryChild: pb.JournalEntry_child, task.EntryRace: pb.JournalEntry_race,
@@ -72,7 +75,7 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 	case e.State != task.EntryFailed:
 		out.Value, out.ValueBytes, out.ValueOmitted = e.Value, e.ValueLen, e.Omitted
 	case e.Omitted:
-		out.Error = "the error text was not kept"
+		out.Error = "the error text was not kept: " + keptValues
 	default:
 		text := max(len(e.Value)-int(e.DetailLen), 0)
 		out.Error, out.ErrorDetail = strings.ToValidUTF8(string(e.Value[:text]), "\uFFFD"), e.Value[text:]
@@ -152,6 +155,7 @@ func (l Limits) JournalWrite(in *pb.JournalWrite) (w task.JournalWrite, err erro
 
 var reopens = [...]pb.JournalWrite_Reopen{
 	task.ReopenNever: pb.JournalWrite_never, task.ReopenByRetry: pb.JournalWrite_by_retry, task.ReopenByOperator: pb.JournalWrite_by_operator,
+	task.ReopenAlways: pb.JournalWrite_always,
 }
 
 // stepRules checks and converts the fields of a write that require task.LevelStepRules.
@@ -167,7 +171,9 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	case w.Kind == task.EntryMessage:
 		return fault.Invalid("a worker cannot write a message: send it with SignalTask")
 	case reopen < 0:
-		return fault.Invalid("reopen must be never, by_retry or by_operator")
+		return fault.Invalid("reopen must be never, by_retry, by_operator or always")
+	case w.Reopen == task.ReopenAlways && !w.Run:
+		return fault.Invalid("reopen always requires run")
 	case !w.Failed && (len(w.Detail) > 0 || reopen != 0):
 		return fault.Invalid("error_detail and reopen apply only to a step with an error")
 	case len(w.Detail) > task.MaxErrorDetail:

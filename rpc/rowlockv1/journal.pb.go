@@ -318,8 +318,8 @@ type JournalEntry struct {
 	// The step's result, the checkpoint, the signal's payload or the child's result.
 	Value      []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
 	ValueBytes uint32 `protobuf:"varint,6,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
-	// The value is not included: the request omitted values, the task has finished and the value was large, or a child's result did not
-	// fit in the journal (read it with GetTask).
+	// The value is not included: the request omitted values, the task has finished and did not keep it (see the queue's keep_step_values),
+	// or a child's result did not fit in the journal (read it with GetTask).
 	ValueOmitted bool `protobuf:"varint,7,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
 	// Why a step or child failed.
 	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`

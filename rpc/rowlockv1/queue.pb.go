@@ -66,8 +66,11 @@ type QueueSettings struct {
 	// How long the dead letters in this queue are kept. By default, they stay. Members of workflows and batches never expire. It requires
 	// feature level 10.
 	DeadLetterRetentionSeconds float64 `protobuf:"fixed64,19,opt,name=dead_letter_retention_seconds,json=deadLetterRetentionSeconds,proto3" json:"dead_letter_retention_seconds,omitempty"`
-	unknownFields              protoimpl.UnknownFields
-	sizeCache                  protoimpl.SizeCache
+	// Tasks that finish in this queue keep the values in their journals, up to 1 MiB for each task. Otherwise they keep only checkpoints
+	// and values of up to 256 bytes. It requires feature level 10.
+	KeepStepValues bool `protobuf:"varint,20,opt,name=keep_step_values,json=keepStepValues,proto3" json:"keep_step_values,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -231,6 +234,13 @@ func (x *QueueSettings) GetDeadLetterRetentionSeconds() float64 {
 		return x.DeadLetterRetentionSeconds
 	}
 	return 0
+}
+
+func (x *QueueSettings) GetKeepStepValues() bool {
+	if x != nil {
+		return x.KeepStepValues
+	}
+	return false
 }
 
 // Rate is a token bucket. It allows an average of tasks per per_seconds, and up to burst tasks at once after an idle period.
@@ -2227,7 +2237,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\x90\a\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xba\a\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -2250,7 +2260,8 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\tmax_tasks\x18\x10 \x01(\x04R\bmaxTasks\x12\x1b\n" +
 	"\tmax_bytes\x18\x11 \x01(\x04R\bmaxBytes\x12*\n" +
 	"\x11dead_letter_queue\x18\x12 \x01(\tR\x0fdeadLetterQueue\x12A\n" +
-	"\x1ddead_letter_retention_seconds\x18\x13 \x01(\x01R\x1adeadLetterRetentionSeconds\x1a>\n" +
+	"\x1ddead_letter_retention_seconds\x18\x13 \x01(\x01R\x1adeadLetterRetentionSeconds\x12(\n" +
+	"\x10keep_step_values\x18\x14 \x01(\bR\x0ekeepStepValues\x1a>\n" +
 	"\x10FairWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"S\n" +

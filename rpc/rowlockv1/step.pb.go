@@ -32,6 +32,9 @@ const (
 	JournalWrite_by_retry JournalWrite_Reopen = 1
 	// Only an operator's retry. The step has used its own attempts.
 	JournalWrite_by_operator JournalWrite_Reopen = 2
+	// Any later attempt: the entry is reopened at once. It is for a step whose value cannot be stored, and lets CompleteStep supply one.
+	// The handler must not get this failure. It requires run and feature level 10.
+	JournalWrite_always JournalWrite_Reopen = 3
 )
 
 // Enum value maps for JournalWrite_Reopen.
@@ -40,11 +43,13 @@ var (
 		0: "never",
 		1: "by_retry",
 		2: "by_operator",
+		3: "always",
 	}
 	JournalWrite_Reopen_value = map[string]int32{
 		"never":       0,
 		"by_retry":    1,
 		"by_operator": 2,
+		"always":      3,
 	}
 )
 
@@ -1911,7 +1916,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe6\a\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xf2\a\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1945,11 +1950,13 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\x12\x1f\n" +
 	"\vsave_number\x18\x1b \x01(\x04R\n" +
 	"saveNumber\x12,\n" +
-	"\x0fdelay_requested\x18\x1c \x01(\bH\x01R\x0edelayRequested\x88\x01\x01\"2\n" +
+	"\x0fdelay_requested\x18\x1c \x01(\bH\x01R\x0edelayRequested\x88\x01\x01\">\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +
-	"\vby_operator\x10\x02B\n" +
+	"\vby_operator\x10\x02\x12\n" +
+	"\n" +
+	"\x06always\x10\x03B\n" +
 	"\n" +
 	"\b_backoffB\x12\n" +
 	"\x10_delay_requested\"G\n" +

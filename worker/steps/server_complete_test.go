@@ -3,6 +3,8 @@ package steps_test
 import (
 	"context"
 	"errors"
+	"math"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -33,5 +35,27 @@ func TestOperatorCompletesTheStepOfADeadLetter(t *testing.T) {
 	}
 	if err := r.CompleteStep(t.Context(), id, "charge", nil); !errors.Is(err, client.ErrState) {
 		t.Errorf("a finished task: got %v, want ErrState", err)
+	}
+}
+
+func TestOperatorReplacesAValueThatCannotBeStored(t *testing.T) {
+	values := map[string]any{"large": strings.Repeat("x", 3<<20), "unencodable": math.NaN()}
+	r := newRig(t, client.Config{Codec: newKeys(t)})
+	var runs atomic.Int32
+	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
+		got, _ := steps.Run(ctx, "tool", func(context.Context) (any, error) { runs.Add(1); return values[t.Kind], nil }) // the task fails anyway
+		return t.SetResult(got)
+	})
+	for kind := range values {
+		id := r.add(kind)
+		r.until(id, "dead_letter")
+		_, err := r.Retry(t.Context(), id)
+		r.check(err)
+		r.until(id, "dead_letter")
+		r.check(r.CompleteStep(t.Context(), id, "tool", "short"))
+		if got := r.until(id, "completed"); !strings.Contains(string(got.Result), "short") || runs.Load() != 2 {
+			t.Errorf("%s: got the result %s after %d runs of the step, want the supplied one after 2", kind, got.Result, runs.Load())
+		}
+		runs.Store(0)
 	}
 }

@@ -86,7 +86,11 @@ func encoding[T any](name string, fn func(context.Context) (T, error)) journal.F
 		if err != nil {
 			return nil, err
 		}
-		return encode(ctx, name, value)
+		data, err := marshal(name, value)
+		if err != nil {
+			return nil, &journal.UnencodableError{Err: err}
+		}
+		return data, nil
 	}
 }
 
@@ -213,12 +217,20 @@ func asBytes(pointer any) *[]byte {
 }
 
 func encode[T any](ctx context.Context, name string, value T) ([]byte, error) {
+	data, err := marshal(name, value)
+	if err != nil {
+		return nil, journal.Fail(ctx, err)
+	}
+	return data, nil
+}
+
+func marshal[T any](name string, value T) ([]byte, error) {
 	if raw := asBytes(&value); raw != nil {
 		return bytes.Clone(*raw), nil
 	}
 	data, err := json.Marshal(&value)
 	if err != nil {
-		return nil, journal.Fail(ctx, fmt.Errorf("the value of %q can't be encoded as JSON: %w", name, err))
+		return nil, fmt.Errorf("the value of %q can't be encoded as JSON: %w", name, err)
 	}
 	return data, nil
 }

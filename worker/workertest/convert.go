@@ -30,6 +30,7 @@ var (
 	}
 	reopens = []task.Reopen{
 		pb.JournalWrite_never: task.ReopenNever, pb.JournalWrite_by_retry: task.ReopenByRetry, pb.JournalWrite_by_operator: task.ReopenByOperator,
+		pb.JournalWrite_always: task.ReopenAlways,
 	}
 )
 

@@ -82,6 +82,8 @@ func (s *setFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.settings.DeadLetterQueue, "dead-letter-queue", "", "queue that receives this queue's dead letters, or none")
 	flags.DurationVar(&s.deadLetterRetention, "dead-letter-retention", 0,
 		"how long the dead letters in this queue are kept, except those of workflows and batches; 0 is no limit")
+	flags.BoolVar(&s.settings.KeepStepValues, "keep-step-values", false,
+		"keep up to 1 MiB of step values with each task that finishes from now on; --keep-step-values=false turns it off")
 	s.backoff.Add(flags)
 	s.limits.add(flags)
 }
@@ -123,6 +125,7 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 		{"max-bytes", "max_bytes"},
 		{"dead-letter-queue", "dead_letter_queue"},
 		{"dead-letter-retention", "dead_letter_retention_seconds"},
+		{"keep-step-values", "keep_step_values"},
 	} {
 		if flags.Changed(f.flag) {
 			request.Fields = append(request.Fields, f.field)

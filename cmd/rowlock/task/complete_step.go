@@ -30,8 +30,9 @@ func completeStepCommand(p *cli.Program) *cobra.Command {
 The task continues without running the step, and its handler receives --result as the step's value. For a
 script, that is the command's output: use --raw. The request is recorded in the audit log.
 
-The step must be waiting for its retry, or have failed permanently without the handler continuing after it. Otherwise
-the command exits with code 4. It also does while the task is running, because its worker may be running the step.
+The step must be waiting for its retry, have returned a value that could not be stored, or have failed permanently
+without the handler continuing after it. Otherwise the command exits with code 4. It also does while the task is
+running, because its worker may be running the step.
 
 A dead letter is retried, unless another of its steps has failed too. Complete that step as well, or use
 'rowlock task retry' to run it.`,

@@ -23,8 +23,11 @@ func stepsCommand(p *cli.Program) *cobra.Command {
 The state of a failure or timeout says what a retry of the task does with it. A retry may repeat the entry, which is
 shown as reopened once a retry has asked for that. If later work may depend on the failure, a retry keeps the failure
 and gives it to the handler again, unless 'rowlock task retry --only-step' names the entry.
-An interrupted entry is where the handler received a graceful cancellation.`,
-		Example: "  rowlock task steps 000000000001A\n  rowlock task steps 000000000001A -o json | jq -r '.[].child_id // empty'",
+An interrupted entry is where the handler received a graceful cancellation.
+
+The table shortens values. With -o json, each entry has its whole value, in value_base64 if it is not JSON.
+A finished task has its large values only if its queue has --keep-step-values.`,
+		Example: "  rowlock task steps 000000000001A\n  rowlock task steps 000000000001A -o json | jq -r '.[].child_id // empty'\n  rowlock task steps 000000000001A -o json | jq '.[] | select(.name == \"plan\").value'",
 		Args:    cli.Args(1, 1),
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
@@ -40,7 +43,12 @@ An interrupted entry is where the handler received a graceful cancellation.`,
 			if err := completeJournal(ctx, c, id, journal, *stale); err != nil {
 				return cli.AboutTask(id, err)
 			}
-			return cli.PrintList(out, render.Steps(p.Now()), render.NewSteps(journal), "No steps.")
+			entries := render.NewSteps(journal)
+			err := cli.PrintList(out, render.Steps(p.Now()), entries, "No steps.")
+			if why := render.WhyOmitted(entries...); why != "" && out.People() {
+				fmt.Fprintf(p.Stderr, "Some values are omitted: %s.\n", why)
+			}
+			return err
 		})
 	}
 	return cmd

@@ -17,4 +17,6 @@ const (
 	LevelFailureStreaks = 10
 	// LevelStreams adds the streams of steps.
 	LevelStreams = 10
+	// LevelStepValues adds the queue setting keep_step_values, and the value always of a journal write's field reopen.
+	LevelStepValues = 10
 )

@@ -194,7 +194,7 @@ class StepInfo:
     value: bytes = b""
     value_bytes: int = 0
     value_omitted: bool = False
-    """The value was not requested or is not kept, as with the large values of a finished task."""
+    """The value was not requested or is not kept, as with large values after the task finishes without `keep_step_values`."""
     error: str = ""
     started_at: datetime | None = None
     finished_at: datetime | None = None
@@ -219,7 +219,10 @@ class StepInfo:
     def decode(self, into: Any = Any) -> Any:
         """Read the value as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""
         if self.value_omitted:
-            raise ValueError(f"the value of {self.kind} {self.name!r} was not requested, is not kept or may not be read")
+            raise ValueError(
+                f"the value of {self.kind} {self.name!r} was not requested, is not kept or may not be read; "
+                "a finished task keeps large values only with its queue's keep_step_values, and up to 1 MiB in total"
+            )
         return _values.loads(self.value, into)
 
 

@@ -156,6 +156,46 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
             self.assertEqual([s.name for s in self.client.steps(ident) if s.supplied], ["pay"])
             self.assertRaises(StateError, self.client.complete_step, ident, "pay", NOON)
 
+    def test_an_operator_replaces_a_value_that_cannot_be_stored(self):
+        values, runs = {"large": "x" * (3 << 20), "unencodable": threading.Lock()}, []
+
+        def tool(kind):
+            runs.append(kind)
+            return values[kind]
+
+        @task
+        def agent(kind: str):
+            try:
+                return steps.run("tool", tool, kind)
+            except Exception:
+                return "the tool failed"
+
+        @task
+        async def racing(kind: str):
+            call = await steps.acandidate("tool", tool, kind)
+            await steps.afirst("race", [call, await steps.atimer("late", "1h")])
+            return await call.aresult()
+
+        self.start(agent, racing)
+        for handler, kind in ((agent, "large"), (agent, "unencodable"), (racing, "large")):
+            runs.clear()
+            self.until(ident := self.begin(handler, kind), "failed")
+            self.client.retry(ident)
+            self.until(ident, "failed")
+            self.client.complete_step(ident, "tool", "short")
+            self.assertEqual((self.result(ident), runs), ("short", [kind] * 2))
+
+    def test_a_queue_keeps_the_step_values_of_finished_tasks(self):
+        @task
+        def agent():
+            steps.run("answer", lambda: "x" * 400)
+
+        self.result(dropped := self.begin(agent))
+        self.client.queues.set(self.client.get(dropped).queue, keep_step_values=True)
+        self.result(kept := self.begin(agent))
+        self.assertEqual(self.client.steps(kept)[0].decode(), "x" * 400)
+        self.assertRaisesRegex(ValueError, "keep_step_values", self.client.steps(dropped)[0].decode)
+
     def test_recording_a_patch_does_not_change_the_winner_of_a_recorded_race(self):
         winners = []
 

@@ -57,6 +57,8 @@ export interface QueueSettings {
   deadLetterQueue?: string | undefined;
   /** How long the dead letters in this queue are kept. By default they stay. Members of workflows and batches never expire. */
   deadLetterRetention?: Duration | undefined;
+  /** Tasks that finish in this queue keep up to 1 MiB of step values each, and not only values of up to 256 bytes. */
+  keepStepValues?: boolean | undefined;
 }
 
 const checkSettings = optionCheck<QueueSettings>(
@@ -81,6 +83,7 @@ const checkSettings = optionCheck<QueueSettings>(
     maxBytes: true,
     deadLetterQueue: true,
     deadLetterRetention: true,
+    keepStepValues: true,
   },
   { limiter: "use rate", concurrency: "use maxRunning", attempts: "use maxAttempts" },
 );
@@ -195,6 +198,7 @@ export class Queues {
       max_bytes: s.maxBytes,
       dead_letter_queue: s.deadLetterQueue,
       dead_letter_retention_seconds: seconds(s.deadLetterRetention, "deadLetterRetention"),
+      keep_step_values: s.keepStepValues,
     };
     const given = new Set(Object.keys(s).map((key) => key.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`)));
     const fields = Object.keys(values).filter((field) => given.has(field.replace(/_seconds$/, "")));

@@ -401,6 +401,38 @@ describe("a step in its backoff", { timeout: 120_000 }, () => {
     assert.deepEqual([(await workUntil(old, oldJob, supplied.id, "completed")).result, state.calls], ["by hand", 5]);
   });
 
+  it("takes a result in place of a value that cannot be stored", async () => {
+    const circular: unknown[] = [];
+    circular.push(circular);
+    for (const value of ["x".repeat(3 << 20), new Uint8Array(3 << 20), circular]) {
+      let runs = 0;
+      const tool = (): unknown => {
+        runs++;
+        return value;
+      };
+      const job = task("job", { queue: "unstored" }, () => steps.run("tool", tool).catch(() => "the tool failed"));
+      const { id } = await client.enqueue(job);
+      await workUntil(client, job, id, "dead_letter");
+      await client.retry(id);
+      await workUntil(client, job, id, "dead_letter");
+      await client.completeStep(id, "tool", "short");
+      assert.deepEqual([(await workUntil(client, job, id, "completed")).result, runs], ["short", 2]);
+    }
+  });
+
+  it("has its value after the task has finished in a queue with keepStepValues", async () => {
+    const job = task("job", { queue: "kept" }, async () => void (await steps.run("answer", () => "x".repeat(400))));
+    for (const keepStepValues of [true, false]) {
+      assert.equal((await client.queues.set("kept", { keepStepValues })).settings.keepStepValues, keepStepValues);
+      const { id } = await client.enqueue(job);
+      await workUntil(client, job, id, "completed");
+      const [answer] = await client.steps(id);
+      if (keepStepValues) assert.equal(answer?.value, "x".repeat(400));
+      else assert.throws(() => answer?.value, /keepStepValues/);
+    }
+    await assert.rejects(new TestClient().queues.set("kept", { keepStepValues: true }), /useServer/);
+  });
+
   it("takes an encrypted result with its types, also after its last attempt", async (t) => {
     const own = server.client({
       codec: keyringOf(

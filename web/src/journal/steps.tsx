@@ -21,6 +21,8 @@ import "./steps.css";
 
 const pageSize = 25;
 
+const keptValues = "A task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total.";
+
 const filters = [
   { id: "all", name: "All", accepts: (_: JournalEntry) => true },
   { id: "pending", name: "Pending", accepts: (e: JournalEntry) => e.state === "pending" },
@@ -152,5 +154,5 @@ function Value({ task, entry: e }: { task: Task; entry: JournalEntry }) {
   if (task.redacted) return <p class="faint">The viewer role does not show values.</p>;
   if (value === undefined) return <Pending error={error} rows={1} />;
   if (value) return <Stored base64={value} what="value" owner={`${task.id}-${e.number}`} />;
-  return <p class="faint">The journal does not keep this value.{e.child_id && " Open the child task to see its result."}</p>;
+  return <p class="faint">The journal does not keep this value. {e.child_id ? "Open the child task to see its result." : keptValues}</p>;
 }

@@ -255,6 +255,7 @@ function One({ name, route }: { name: string; route: Route }) {
             </Fact>
             <Fact name="Retention">{duration(s.retention_seconds || 86400)}</Fact>
             <Fact name="Dead-letter retention">{s.dead_letter_retention_seconds > 0 && duration(s.dead_letter_retention_seconds)}</Fact>
+            <Fact name="Step values">{s.keep_step_values && "Kept, up to 1 MiB per finished task"}</Fact>
             <Fact name="History">
               {plural(q.history_tasks, "task")} ({bytes(q.history_bytes)})
             </Fact>

@@ -157,18 +157,16 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	if c.abandon != nil && wraps(err, errAbandoned) {
 		return nil, err
 	}
+	if cause := unencodable(err); cause != nil {
+		return nil, c.unstored(&permanentError{cause}, begin)
+	}
 	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
 		return nil, cmp.Or(c.interrupt(true), err)
 	}
 	if err != nil {
 		return nil, c.failed(err, begin, errors.Is(inner.Err(), context.Canceled), timedOut && limit.ofTask)
 	}
-	w, err := j.valueWrite(k, value)
-	if err != nil {
-		return nil, err
-	}
-	w.Seconds = time.Since(begin).Seconds()
-	if _, err := j.write(w, c.slot, c.backoff()); err != nil {
+	if err := c.record(value, begin); err != nil {
 		return nil, err
 	}
 	c.takeTurn(c.ctx, c.slot)
@@ -186,7 +184,7 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	case j.ctx.Err() != nil: // a shutdown or a lost lease is not a failure of the step
 		j.release(c.slot)
 		return j.interrupted(err)
-	case broken != nil && wraps(err, broken): // for example, the step's value cannot be encoded
+	case broken != nil && wraps(err, broken): // for example, the function has called a step
 		return err
 	}
 	run := newRun(err, begin)

@@ -9,11 +9,11 @@ import math
 import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from rowlock import _django, _trace, errors
+from rowlock import _django, _text, _trace, errors
 from rowlock._control import step_limit, step_stream
 from rowlock._http import Message
 from rowlock._steps import deprecated, details, drivers, failures, retries, stacks
@@ -29,6 +29,9 @@ log = logging.getLogger("rowlock.worker")
 
 # A step with its own attempts times out before its task does: by this share of the task's timeout, and at most these seconds.
 MARGIN, LONGEST_MARGIN = 0.1, 2.0
+
+UNSTORED_LEVEL = 10  # from which a step whose value cannot be stored leaves an entry
+UNSTORED_ADVICE = "; the step has run: supply a value with 'rowlock task complete-step', or retry the task to run it again"
 
 Final = type[BaseException] | tuple[type[BaseException], ...]
 
@@ -307,8 +310,12 @@ class Step:
         """Record the end of the function. Set the step's value or its wait, or raise its final failure."""
         journal, error, seconds = self._journal, self._error, time.monotonic() - self._started
         if error is None:
-            data = journal.encode("step", self._name, self._value, self._hint)
-            self._value = yield from record(journal, self._name, data, self._hint, seconds=seconds)
+            try:
+                data = journal.encode("step", self._name, self._value, self._hint)
+                self._value = yield from record(journal, self._name, data, self._hint, seconds=seconds)
+            except errors.Permanent as e:
+                yield from self._record_unstored(e, seconds)
+                raise
             return
         if self._stopped:
             yield from self._interrupt(stopped=True, seconds=seconds)
@@ -320,6 +327,16 @@ class Step:
         if entry["kind"] == "step" and not (self._margin and seconds >= self._timeout - self._margin / 4):
             yield from self._raise(entry, cause=None if self._is_run else error)
         self._wait = entry
+
+    def _record_unstored(self, error: Exception, seconds: float) -> Operation[None]:
+        """Fail the task, and leave a reopened failure, which no handler gets and which an operator can replace by a value."""
+        journal = self._journal
+        journal.fail(error)
+        is_stored = journal.entries.get(("step", self._name), {}).get("state") == "done"  # the value does not match its type
+        if self._is_run and journal.level >= UNSTORED_LEVEL and not is_stored:
+            text = _text.truncate(failures.message_of(error) + UNSTORED_ADVICE, failures.MAX_ERROR)
+            with suppress(Exception):  # the task fails with the same error
+                yield from journal.write([journal.step_write(self._name, True, error=text, seconds=seconds, reopen="always")])
 
     def _record_failure(self, error: Exception) -> Operation[Message]:
         """Return the sleep before the step's next attempt, or the entry of its final failure."""

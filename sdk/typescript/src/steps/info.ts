@@ -16,7 +16,7 @@ export interface StepInfo {
   /** The step's value, the checkpoint, the signal's payload or the child's result. */
   value?: unknown;
   valueBytes: number;
-  /** Reading `value` throws, because it is not included: for example, the task has finished and the value was large. */
+  /** Reading `value` throws, because it is not included: for example, the task finished in a queue without `keepStepValues`. */
   valueOmitted: boolean;
   error?: string;
   /** The number of the attempt that failed, for a step that waits for its retry. */
@@ -50,7 +50,9 @@ export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
   if (deadline) info.deadline = new Date(deadline);
   if (kind === "checkpoint") info.revision = Number(revision);
   if (info.valueOmitted) {
-    const text = `the value of ${kind} "${entry.name}" was not requested, is not kept or may not be read`;
+    const text =
+      `the value of ${kind} "${entry.name}" was not requested, is not kept or may not be read; ` +
+      "a finished task keeps large values only with its queue's keepStepValues, and up to 1 MiB in total";
     failOnRead(info, "value", () => new RowlockError("state", text));
   }
   if (!value) return info;

@@ -10,13 +10,15 @@ import type { Flow } from "./flow.js";
 import { isOpen, type Journal, Postponed, recordedValue } from "./journal.js";
 import { policyOf, type RunOptions, type StepOptions, type StepPolicy } from "./options.js";
 import { attemptOf, entriesOf, retrySleep, scheduleRetry } from "./retries.js";
-import type { Entry, Write } from "./store.js";
+import { type Entry, UNSTORED_LEVEL, type Write } from "./store.js";
 
 /**
  * A step with its own attempts times out before its task, so that its failure can be recorded. This is the largest margin, in milliseconds.
  */
 const MAX_MARGIN = 2_000;
 const LONGEST_TIMER = 2 ** 31 - 1;
+const UNSTORED_ADVICE =
+  "; the step has run: supply a value with 'rowlock task complete-step', or retry the task to run it again";
 
 type StepFunction = (key: string) => unknown;
 type Options = RunOptions & StepOptions;
@@ -168,8 +170,16 @@ class StepCall {
         }
         stream.end();
         this.#isRunning = false;
-        const value = journal.encode("step", name, result);
-        const entry = await this.#record({ value, seconds: secondsSince(start) });
+        const seconds = secondsSince(start);
+        let value: Uint8Array;
+        let entry: Entry;
+        try {
+          value = journal.encode("step", name, result);
+          entry = await this.#record({ value, seconds });
+        } catch (e) {
+          if (e instanceof Permanent) await this.#recordUnstored(e, seconds);
+          throw e;
+        }
         if (!flow.skipWritten(entry)) await flow.turn(entry);
         return decodeRecorded(value);
       }
@@ -184,6 +194,13 @@ class StepCall {
     const write = (): Promise<Entry> =>
       this.#journal.write({ kind: "step", name, ...fields }, entriesOf(this.#journal, name));
     return this.flow.recordEarlier()?.then(write) ?? write();
+  }
+
+  /** Leaves a reopened failure, which no handler gets and which an operator can replace by a value. The task fails in any case. */
+  async #recordUnstored({ message }: Permanent, seconds: number): Promise<void> {
+    if (!this.isRun || (this.#journal.store.terms.feature_level ?? 0) < UNSTORED_LEVEL) return;
+    const error = truncate(message + UNSTORED_ADVICE, MAX_MESSAGE);
+    await this.#record({ error, seconds, run: true, reopen: "always" }).catch(() => {});
   }
 
   /** Throws a graceful cancellation, unless the server refuses to interrupt the step. */

@@ -90,6 +90,8 @@ export const DEPLOYS_LEVEL = 9;
 export const DELAY_REQUESTED_LEVEL = 10;
 /** The feature level at which steps can stream text. */
 export const STREAMS_LEVEL = 10;
+/** The feature level from which a step whose value cannot be stored leaves an entry. */
+export const UNSTORED_LEVEL = 10;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
 export const MAX_DETAIL = 16 << 10;
@@ -114,7 +116,7 @@ export interface Write {
   cancel?: number[] | undefined;
   /** Not yet encoded by the codec. */
   error_detail?: Uint8Array;
-  reopen?: "never" | "by_retry" | "by_operator";
+  reopen?: "never" | "by_retry" | "by_operator" | "always";
   confirm?: number[];
   forget_prefix?: string;
   mailbox?: string;
