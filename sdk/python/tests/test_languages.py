@@ -1,4 +1,4 @@
-"""Property test: values survive a relay through the Python, TypeScript and Go SDKs and a real server.
+"""Values and streams survive a relay through the Python, TypeScript and Go SDKs and a real server.
 
 It requires Go, Node.js and a built TypeScript SDK, which .ci/sdk-python provides.
 """
@@ -19,9 +19,12 @@ from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 from rowlock import Client, Worker, task
+from rowlock.keyring import Keyring, MissingKeyError
+from tests import streaming, test_streams
 from tests.server import ROOT, Server
 
 PROGRAMS = Path(__file__).with_name("testdata")
+KEY = "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c"
 
 
 @dataclass
@@ -114,3 +117,21 @@ class Languages(unittest.TestCase):
                 self.assertEqual(hop.value, value, f"after {language} on {route}")
                 self.assertEqual((hop.value.at.utcoffset(), str(hop.value.price)), (value.at.utcoffset(), str(value.price)))
                 task_id = hop.next
+
+
+class Streams(test_streams.StreamTest):
+    def test_an_encrypted_stream_goes_from_python_to_typescript_and_back(self):
+        (keys := self.directory / "keys").write_text(KEY)
+        environment = os.environ | {"ROWLOCK_URL": self.server.address, "ROWLOCK_PAYLOAD_KEYS": str(keys)}
+        process = subprocess.Popen(["node", PROGRAMS / "echo.mjs"], env=environment)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        client = Client(self.server.address, codec=Keyring(str(keys)))
+        self.addCleanup(client.close)
+        self.start(client)
+        source = client.enqueue(streaming.blocking.new(self.gate()), queue=self.queue).id
+        echo = client.enqueue("echo", {"id": source}, queue="typescript").id
+        for task_id in (source, echo):
+            self.assertRaises(MissingKeyError, next, self.client.stream(task_id, "answer"))
+        self.assert_answers(client.stream(echo, "answer"))
+        self.assertRaises(MissingKeyError, next, self.client.stream(echo, "answer"))
