@@ -29,6 +29,7 @@ const queryPrefix, querySuffix = "SELECT row_to_json(task) FROM (\n", "\n) task"
 // Postgres reads tasks from the result of a PostgreSQL query.
 type Postgres struct {
 	Query   string
+	Schema  string        // replaces the search path, unless it is empty
 	Queue   string        // for rows that name none
 	Timeout time.Duration // limits the wait for each row; 0 means no limit
 }
@@ -66,6 +67,12 @@ func (s *Postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) err
 	defer watchdog.Close()
 	if err := db.Exec(ctx, "BEGIN READ ONLY").Close(); err != nil {
 		return watchdog.Explain(err)
+	}
+	if s.Schema != "" {
+		const setPath = "SELECT set_config('search_path', quote_ident($1), true)"
+		if _, err := db.ExecParams(ctx, setPath, [][]byte{[]byte(s.Schema)}, nil, nil, nil).Close(); err != nil {
+			return watchdog.Explain(err)
+		}
 	}
 	rows := db.ExecParams(ctx, queryPrefix+s.Query+querySuffix, nil, nil, nil, nil)
 	var problem error

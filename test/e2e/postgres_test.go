@@ -334,3 +334,32 @@ func TestImportPostgres(t *testing.T) {
 		}
 	}
 }
+
+func TestURLsOfORMsSelectTheSchema(t *testing.T) {
+	t.Parallel()
+	db := postgres.Start(t)
+	n := serve(t, t.TempDir(), nil)
+	db.Run(`CREATE SCHEMA "My Shop"; ` + outbox.Default.Schema() + outbox.Table("My Shop.rowlock_outbox").Schema() + `
+		INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail"}');
+		INSERT INTO "My Shop".rowlock_outbox (task) SELECT '{"queue": "mail"}' FROM generate_series(1, 2)`)
+	location := "://app@/postgres?" + strings.Fields(db.DSN())[0]
+	prisma := "postgresql" + location + "&schema=My%20Shop&connection_limit=5"
+	const query = "SELECT id::text AS unique_key, 'imported' AS queue FROM rowlock_outbox"
+	for _, step := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"import", "postgres", "--query", query, "--dsn", "postgresql+asyncpg" + location + "&ssl=disable"}, `"enqueued": 1`},
+		{[]string{"import", "postgres", "--query", query, "--dsn", prisma}, `"enqueued": 2`},
+		{[]string{"outbox", "--once", "--dsn", prisma, "--table", "public.rowlock_outbox"}, `"enqueued": 1`},
+		{[]string{"outbox", "--once", "--dsn", "postgresql+psycopg2" + location}, `"enqueued": 0`},
+		{[]string{"outbox", "--once", "--dsn", prisma}, `"enqueued": 2`},
+	} {
+		if got := must(t, n, append(step.args, "-o", "json")...); !strings.Contains(got, step.want) {
+			t.Errorf("%q: got %s, want %s", step.args, got, step.want)
+		}
+	}
+	if code, _, stderr := rowlock(t, n, "outbox", "--once", "--dsn", "postgresql"+location+"&schema=a.b"); code != 2 {
+		t.Errorf("a schema with a dot: got exit code %d and %s, want 2", code, stderr)
+	}
+}

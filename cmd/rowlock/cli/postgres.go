@@ -10,18 +10,24 @@ import (
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
-// PostgresConfig parses --dsn. name is the default application_name of the connection.
-func PostgresConfig(dsn, name string) (*pgconn.Config, error) {
-	config, err := pgconn.ParseConfig(dsn)
-	if err != nil {
-		return nil, Usagef("--dsn: %s", err)
+// PostgresConfig parses --dsn, which can also be a URL of SQLAlchemy or Prisma. name is the default application_name of the connection.
+//
+// The caller applies the schema, if the URL has one. It is not sent as the connection's search_path, which PgBouncer would refuse.
+func PostgresConfig(dsn, name string) (config *pgconn.Config, schema string, err error) {
+	if dsn, err = libpqURL(dsn); err == nil {
+		config, err = pgconn.ParseConfig(dsn)
 	}
+	if err != nil {
+		return nil, "", Usagef("--dsn: %s", err)
+	}
+	schema = config.RuntimeParams["schema"]
+	delete(config.RuntimeParams, "schema")
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = name
 	}
 	config.RuntimeParams["client_encoding"] = "UTF8" // regardless of the database's encoding
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, outbound.ConnectTimeout)
-	return config, nil
+	return config, schema, nil
 }
 
 // ConnectPostgres opens a connection, and retries network errors. A failure has the exit code ExitUnavailable.

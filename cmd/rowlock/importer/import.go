@@ -130,10 +130,11 @@ func checkFlags(s *importer.Postgres) error {
 
 // readRows connects to the database and runs the query.
 func readRows(ctx context.Context, dsn string, s *importer.Postgres) (*taskfile.File, error) {
-	config, err := cli.PostgresConfig(dsn, "rowlock import")
+	config, schema, err := cli.PostgresConfig(dsn, "rowlock import")
 	if err != nil {
 		return nil, err
 	}
+	s.Schema = schema
 	db, err := cli.ConnectPostgres(ctx, config)
 	if err != nil {
 		return nil, err

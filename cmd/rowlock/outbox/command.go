@@ -72,9 +72,15 @@ whether the task exists.`,
 			return cli.Usagef("--dsn: this command supports only PostgreSQL: want a postgres:// URL or a key=value string; " +
 				"for SQLite, run the Go package client/outbox/relay in your program")
 		}
-		config, err := cli.PostgresConfig(dsn, "rowlock outbox")
+		config, schema, err := cli.PostgresConfig(dsn, "rowlock outbox")
 		if err != nil {
 			return err
+		}
+		if schema != "" && !strings.Contains(table, ".") {
+			if strings.Contains(schema, ".") {
+				return cli.Usagef("--dsn: schema %q: want a name without a dot", schema)
+			}
+			table = schema + "." + table
 		}
 		o.Log = slog.New(slog.NewTextHandler(p.Stderr, nil))
 		o.DB, o.Table = &database{config: config}, library.Table(table)
@@ -105,7 +111,8 @@ whether the task exists.`,
 // isPostgres reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
 func isPostgres(dsn string) bool {
 	start, _, _ := strings.Cut(strings.TrimSpace(dsn), ":")
-	return start == "" || start == "postgres" || start == "postgresql" || strings.Contains(start, "=")
+	scheme, _, _ := strings.Cut(start, "+") // SQLAlchemy appends its driver
+	return start == "" || scheme == "postgres" || scheme == "postgresql" || strings.Contains(start, "=")
 }
 
 func withExitCode(err error) error {

@@ -168,13 +168,19 @@ function collectErrors(url: string, throwErrors: boolean | undefined): Undo {
 }
 
 async function relay(address: string, dsn: string, table: string): Promise<Delivered> {
-  const plain = dsn.replace(/(?<=[?&])schema=[^&]*&?/, ""); // only Prisma knows this parameter
-  const flags = ["--once", "-o", "json", "--addr", address, "--table", table, "--dsn", plain];
-  const { stdout } = await promisify(execFile)(findBinary(), ["outbox", ...flags]).catch((e) => {
-    throw new Error(`cannot deliver the outbox: ${e.stderr || e.code}`); // its message would show the password
-  });
-  const { enqueued, refused } = JSON.parse(stdout);
-  return { enqueued, rejected: refused };
+  const binary = findBinary();
+  const flags = ["--once", "-o", "json", "--addr", address, "--table", table, "--dsn", dsn];
+  try {
+    const { stdout } = await promisify(execFile)(binary, ["outbox", ...flags]);
+    const { enqueued, refused } = JSON.parse(stdout);
+    return { enqueued, rejected: refused };
+  } catch (e) {
+    const { stderr = "", code } = e as { stderr?: string; code?: unknown };
+    // Tests that were written for 0.7.0, which ignored the schema, may have their table elsewhere or use that version's binary.
+    const plain = dsn.replace(/(?<=[?&])schema=[^&]*&?/, "");
+    if (plain !== dsn && /has no table|parameter "schema"/.test(stderr)) return relay(address, plain, table);
+    throw new Error(`cannot deliver the outbox: ${stderr || code}`); // its message would show the password
+  }
 }
 
 /** Reverses all steps, last first, even if one fails. */
