@@ -150,6 +150,7 @@ class Client:
             attempt_timeout=errors.seconds(ATTEMPT_TIMEOUT if attempt_timeout is None else attempt_timeout),
         )
         self._producers = _fork.PerProcess(functools.partial(Producer, numbered=isinstance(self._caller, _http.Transport)))
+        self._origin: Client | None = None  # the client of its receipts, while `testing.memory` redirects this one
         self.queues = Queues(self)
         self.schedules = Schedules(self)
         self.batches = Batches(self)
@@ -271,9 +272,9 @@ class Client:
 
     def _receipt(self, result: dict[str, Any] | errors.RowlockError, message: dict[str, Any]) -> Receipt[Any]:
         if isinstance(result, errors.RowlockError):
-            return Receipt("", False, result, self)
+            return Receipt("", False, result, self._origin or self)
         error = errors.from_status(result["error"], existing_id=result["task_id"]) if result.get("error") else None
-        return Receipt(result["task_id"], result.get("existing", False), error, self, _kind=message["kind"])
+        return Receipt(result["task_id"], result.get("existing", False), error, self._origin or self, _kind=message["kind"])
 
     # Reading
 
@@ -294,7 +295,7 @@ class Client:
     def receipt(self, task_id: str, *, into: Any = Any) -> Receipt[Any]:
         """Return a receipt for a task's ID, whose result has the type `into`. It sends no request."""
         _part(task_id)  # validates it
-        return Receipt(task_id, _client=self, _returns=into)
+        return Receipt(task_id, _client=self._origin or self, _returns=into)
 
     def get(self, task_id: str | None = None, *, queue: str = "default", unique: str | None = None) -> TaskInfo:
         """Return a task, live or finished, by its ID or by the key `unique` in `queue`.

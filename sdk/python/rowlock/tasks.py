@@ -101,7 +101,8 @@ class Task(Generic[P, C, R]):
         return (self._declaration.client or default_client()).receipt(task_id, into=self._signature.receipt_hint)
 
     def _typed(self, receipt: Receipt[Any], client: Client) -> Receipt[R]:
-        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, receipt._kind)  # noqa: SLF001
+        client, kind = receipt._client or client, receipt._kind  # noqa: SLF001
+        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, kind)
 
     @property
     def returns(self) -> Any:

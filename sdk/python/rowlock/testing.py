@@ -13,15 +13,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from rowlock import errors
+from rowlock import _test_client, errors
 from rowlock._control import control
 from rowlock._memory import ENDED as ENDED
 from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
 from rowlock._validation import validate
-from rowlock.client import use_client
+from rowlock.client import Client, use_client
 from rowlock.options import NewTask
 from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo
@@ -79,23 +79,42 @@ class _Single(Cluster):
 
 @contextmanager
 def memory(*, allow_failures: bool = False, step_as_run: bool = False, middleware: Iterable[Middleware] = ()) -> Iterator[Memory]:
-    """Replace the default client with an in-memory one for the duration of the block.
+    """Make the default client keep its tasks in memory for the duration of the block, also in modules that have stored it.
+
+    Inside the block of a test server or of another `memory`, it only installs a new default client.
 
     If a handler raised an exception on its last attempt and the test never checked the outcome of that task, leaving the block
     raises `AssertionError`. `allow_failures` disables this check. `step_as_run` and `middleware` are the settings of `Worker`.
     """
     m = Memory(step_as_run=step_as_run, middleware=middleware)
-    before = use_client(m.client)
-    try:
+    with ExitStack() as undo:
+        if _test_client.in_block():
+            undo.callback(use_client, use_client(m.client))
+        else:
+            _redirect(m, undo)
         yield m
-    finally:
-        use_client(before)
     for t in m._tasks.values():  # noqa: SLF001
         if t.unchecked is not None and not allow_failures:
             raise AssertionError(
                 f"{t.message['kind']} failed {len(t.errors)} times: {t.errors[-1]['message']}\n"
                 "If this is expected, check the task's state or use memory(allow_failures=True)."
             ) from t.unchecked
+
+
+def _redirect(m: Memory, undo: ExitStack) -> None:
+    """Make the lasting clients use `m` until `undo` closes. Afterward, `m` and its receipts use a client of their own."""
+    own = m.client
+    clients = undo.enter_context(_test_client.block(undo.enter_context(ExitStack())))
+    for client in clients:
+        undo.callback(vars(client).update, dict(vars(client)))
+        Client.__init__(client, caller=m)
+        client._origin = own  # noqa: SLF001
+    default, attributes = clients[0], vars(own)
+    m.client, own.__dict__ = default, vars(default)  # so that a codec that the test sets also applies to receipts and steps
+
+    @undo.callback
+    def detach() -> None:
+        m.client, own.__dict__ = own, attributes | {"codec": default.codec}
 
 
 class Memory(Cluster):

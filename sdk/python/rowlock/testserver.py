@@ -8,7 +8,6 @@ with rowlock.testserver.Server() as server:
 from __future__ import annotations
 
 import copy
-import functools
 import inspect
 import json
 import os
@@ -17,14 +16,14 @@ import subprocess
 import threading
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import Any
 from weakref import WeakValueDictionary
 
-from rowlock import _api, _app, _dev_server, _django, _kinds, outbox
+from rowlock import _api, _app, _dev_server, _django, _kinds, _test_client, outbox
 from rowlock._handler_errors import HandlerErrors
 from rowlock._runner import hosting
-from rowlock.client import Client, default_client, use_client
+from rowlock.client import Client, default_client
 from rowlock.errors import RowlockError
 from rowlock.tasks import Task, defined
 from rowlock.worker import Worker
@@ -37,7 +36,6 @@ Target = str | Worker | Task[..., Any, Any]
 _CREDENTIALS = ("TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR")
 
 # A module that a test imports may keep a client for all later tests.
-_lasting_client = functools.cache(Client)  # the default client of every block that finds none
 _earlier_clients: WeakValueDictionary[int, Client] = WeakValueDictionary()  # created in blocks that have ended
 
 
@@ -70,18 +68,13 @@ class Server:
             in_usual_environment = self._undo.enter_context(ExitStack())
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
             self._remember_new_clients()
-            before = use_client(None)
-            self._undo.callback(use_client, before)
-            self.client = before or _lasting_client()
-            if before is None:
-                vars(self.client).clear()  # an earlier test may have replaced methods
+            self.client, *kept = self._undo.enter_context(_test_client.block(in_usual_environment))
+            if not vars(self.client):  # there was no default client
                 Client.__init__(self.client)  # this test may have other payload keys
-                in_usual_environment.callback(_follow_environment, self.client)
                 # A late clean-up through this server must not reach the application's usual servers.
                 self._undo.callback(setattr, self, "client", self._undo.enter_context(Client()))
-            use_client(self.client)
             self._connect_application()
-            for client in list(_earlier_clients.values()):
+            for client in [*kept, *_earlier_clients.values()]:
                 if not ((transport := _api.transport_of(client)) and transport.closed):
                     self.connect(client)
             self._undo = self._undo.pop_all()
@@ -204,12 +197,6 @@ def _copy(worker: Worker, errors: HandlerErrors, **changes: Any) -> Worker:
     Worker.__init__(new, worker.handlers.values(), **settings | changes)
     hosting(new).in_test, hosting(new).on_failure = True, errors.add
     return new
-
-
-def _follow_environment(client: Client) -> None:
-    """Configure a client as if it had been created outside the block."""
-    with suppress(RowlockError, OSError):  # the usual settings may name files that only production has
-        Client.__init__(client)
 
 
 def _set_environment(values: Mapping[str, str | None]) -> dict[str, str | None]:

@@ -17,7 +17,7 @@ LAYERS = {
     "tasks": "_attempt _kinds discovery failure_handlers outcome periodic steps tasks",
     "worker": """_channel _dispatcher _exchange _health _heartbeat_process _in_process _launch _loop _output _pool _runner _session
         _signals _stream_sender _subprocesses _supervisor _template worker""",
-    "testing": "_dev_server _eager _handler_errors _memory* testing",
+    "testing": "_dev_server _eager _handler_errors _memory* _test_client testing",
     "entry points": "__init__ __main__ _app _child django* pytest_plugin sentry testserver",
 }
 """From the lowest to the highest."""

@@ -15,6 +15,7 @@ from unittest import mock
 
 import rowlock
 from rowlock import Client, Worker, current_task, task
+from rowlock.testing import memory
 from rowlock.testserver import Server
 from tests.application import throw
 from tests.conformance import eventually
@@ -36,6 +37,18 @@ def test_shown(rowlock_server):
 def test_raised(rowlock_server):
     rowlock_server.work(crash, raise_errors=True)
     crash.enqueue("raised").wait(60)
+"""
+
+KEEPING = """
+import pytest, rowlock
+
+@pytest.mark.parametrize("fixture", ["rowlock_tasks", "rowlock_server", "rowlock_tasks"])
+def test_view(request, fixture):
+    client = request.getfixturevalue(fixture).client
+    import views
+    assert views.client is client is rowlock.default_client()
+    views.client.enqueue("mail")
+    assert len(list(client.list())) == 1
 """
 
 
@@ -152,6 +165,50 @@ class TestServer(unittest.TestCase):
             self.assertFalse(default._caller.closed)
             self.assertIn(self.elsewhere, str(default._caller.config.endpoints[0]))
             rowlock.default_client()  # as a test without the fixture may
+
+    def test_a_kept_default_client_follows_both_fixtures(self):
+        (self.dir / "views.py").write_text("import rowlock\nclient = rowlock.default_client()\n")
+        for first in ("import views", ""):  # at collection, or during the first test
+            (self.dir / "test_views.py").write_text(first + KEEPING)
+            self.assertIn("3 passed", self.pytest())
+
+    def test_memory_redirects_the_client_that_a_server_left(self):
+        with Server():
+            kept = rowlock.default_client()
+        later = rowlock.default_client()
+        with memory() as tasks:
+            for client in (kept, later):
+                client.enqueue("mail")
+        tasks.assert_enqueued("mail", times=2)
+        for client in (kept, later):
+            self.assertIn(self.elsewhere, str(client._caller.config.endpoints[0]))
+
+    def test_memory_leaves_the_client_of_an_outer_block(self):
+        for block in (Server, memory):
+            with block() as outer, memory() as inner:
+                outer.client.enqueue("outer")
+                rowlock.default_client().enqueue("inner")
+                self.assertEqual([[t.kind for t in each.client.list()] for each in (outer, inner)], [["outer"], ["inner"]])
+
+    def test_receipts_stay_in_memory_after_the_block(self):
+        double = task(kind="double")(lambda n: 2 * n)
+        os.environ["ROWLOCK_TLS_CA"] = "missing.pem"
+        with memory() as tasks:
+            tasks.client.codec = Reversing()
+            receipts = [double.enqueue(1), tasks.client.enqueue(double.new(2)), double.receipt("0000000000001")]
+            self.assertEqual(receipts[0].result(), 2)
+        with memory():
+            self.assertEqual([receipt.result() for receipt in receipts], [2, 4, 2])
+            self.assertEqual(tasks.client.get(receipts[1].id).state, "completed")
+
+    def test_a_mock_of_the_default_client_may_outlast_the_block(self):
+        rowlock.default_client()
+        with memory() as tasks:
+            patch = mock.patch.object(tasks.client, "get", return_value="mocked")
+            patch.start()
+            self.assertEqual(rowlock.default_client().get("id"), "mocked")
+        patch.stop()
+        self.assertNotIsInstance(rowlock.default_client().get, mock.Mock)
 
     def test_a_late_clean_up_does_not_reach_the_usual_servers(self):
         with Server() as server:
