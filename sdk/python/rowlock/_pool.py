@@ -478,9 +478,23 @@ class ProcessPool:
         del self._owners[token]
         if child.isolated:
             child.idle_since = now()
-        if over_memory:
+        lease = child.leases.pop(token)
+        if over_memory and child.state == "ready":
             self._retire(child, logging.INFO, f"uses {over_memory >> 20} MiB of memory")
-        self._dispatcher.on_outcome(child.leases.pop(token), outcome)
+            if child.leases:
+                self._log_retained_memory(child)
+        self._dispatcher.on_outcome(lease, outcome)
+
+    def _log_retained_memory(self, child: _Child) -> None:
+        """Explain why memory grows beyond the limit. It is a warning once the retired processes outnumber the others."""
+        retired = sum(c.state == "retiring" and bool(c.leases) for c in self._children)
+        log.log(
+            logging.WARNING if retired > self._size else logging.INFO,
+            "process %d keeps its memory until its other tasks end (retired processes with tasks: %d); "
+            "--max-memory-per-child limits the total only with --concurrency 1",
+            child.process.pid,
+            retired,
+        )
 
     def _on_progress(self, child: _Child, token: str, percent: int, message: str) -> None:
         if lease := child.leases.get(token):

@@ -33,6 +33,17 @@ async def awaited():
     plain()
 """
 
+DECIMAL_APP = """
+import decimal, rowlock
+
+decimal.getcontext().prec = 5
+decimal.DefaultContext.rounding = decimal.ROUND_HALF_UP
+
+@rowlock.task
+def context():
+    return [decimal.getcontext().rounding, decimal.getcontext().prec]
+"""
+
 CUSTOM_CALLER_APP = """
 from rowlock import Client, Worker
 from tests.supervised import pid
@@ -93,6 +104,22 @@ class Command(CommandTest):
         first, second, third = (self.enqueue(app.leak, size).result(LONGEST) for size in (1, 150, 1))
         self.assertEqual(first, second)
         self.assertNotEqual(second, third)
+
+    def test_retired_processes_that_keep_their_memory_are_logged(self):
+        self.worker("--max-memory-per-child", "150MiB")
+        for count, level in ((1, "INFO"), (2, "WARNING")):
+            self.enqueue(app.gated, "running")
+            pid = self.wait_for("running", count)[-1]
+            self.enqueue(app.leak, 150).result(LONGEST)
+            self.assertRegex(
+                "\n".join(self.lines("log")), rf"{level}.*process {pid} keeps its memory.*: {count}\).*--concurrency 1"
+            )
+        self.open_gate()
+
+    def test_handlers_get_the_default_decimal_context(self):
+        (self.directory / "money.py").write_text(DECIMAL_APP)
+        self.worker("--concurrency", "1", target="money")
+        self.assertEqual(self.client.enqueue("context", queue=self.queue).result(LONGEST), ["ROUND_HALF_UP", 28])
 
     def test_a_signal_to_every_process_keeps_the_grace_period(self):
         supervisor = self.worker("--grace-period", "10m", *HOOKS)
