@@ -1,4 +1,4 @@
-// The outbox in the transactions of Drizzle and Prisma, on a real PostgreSQL server. Compiling this file checks that their types fit.
+// The outbox in the transactions of Drizzle, Prisma and Knex, on a real PostgreSQL server. Compiling this file checks that their types fit.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, it } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
@@ -6,6 +6,7 @@ import { Outbox, task } from "@rowlock/sdk";
 import { useServer } from "@rowlock/sdk/testing";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { integer, pgTable } from "drizzle-orm/pg-core";
+import knex from "knex";
 import pg from "pg";
 import { PrismaClient } from "./generated/client.js";
 import { startPostgres } from "./postgres.js";
@@ -66,3 +67,43 @@ for (const [name, connect] of Object.entries(libraries)) {
     await pool.end();
   });
 }
+
+it("delivers from the URL's schema, and from the search path if that schema has no table", async (t) => {
+  const host = startPostgres(t);
+  const pool = new pg.Pool({ host, user: "app", database: "postgres" });
+  const inShop = new Outbox({ table: "shop.rowlock_outbox" });
+  await pool.query(`CREATE SCHEMA shop; ${inShop.schema} ${outbox.schema}`);
+  const receipt = task<number>("receipt");
+  await outbox.enqueue(pool, receipt.of(1));
+  await inShop.enqueue(pool, [receipt.of(2), receipt.of(3)]);
+  await pool.end();
+  for (const [schema, enqueued] of Object.entries({ shop: 2, other: 1 })) {
+    const delivered = await server.deliverOutbox(`postgresql://app@/postgres?schema=${schema}&host=${host}`);
+    assert.deepEqual(delivered, { enqueued, rejected: 0 });
+  }
+});
+
+it("commits and rolls back a task with a transaction of Knex", async (t) => {
+  const host = startPostgres(t);
+  const db = knex({ client: "pg", connection: { host, user: "app", database: "postgres" } });
+  await db.raw(`CREATE TABLE orders (id integer PRIMARY KEY); ${outbox.schema}`);
+  const received: unknown[] = [];
+  const sendReceipt = task("receipt", (payload: unknown) => void received.push(payload));
+  const place = async () => {
+    // #region knex
+    await db.transaction(async (tx) => {
+      const { text, values } = await new Outbox().statement(sendReceipt.of({ order: 4711 }));
+      await tx.raw(text.replace("$1", "?"), values);
+      await tx("orders").insert({ id: 4711 });
+    });
+    // #endregion
+  };
+
+  await place();
+  await assert.rejects(place(), /duplicate key/);
+  await db.destroy();
+  const delivered = await server.deliverOutbox(`postgresql://app@/postgres?host=${host}`);
+  assert.deepEqual(delivered, { enqueued: 1, rejected: 0 });
+  await server.client.work(sendReceipt, { untilEmpty: true, stopOn: [] });
+  assert.deepEqual(received, [{ order: 4711 }]);
+});

@@ -43,6 +43,37 @@ def schema(table: str = TABLE) -> str:
 );"""
 
 
+def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
+    """Add the outbox table to a SQLAlchemy `MetaData`, and return the `Table`. Alembic finds no difference from `schema(table)`.
+
+    As in `enqueue`, a name without a schema refers to the connection's search path, not to the metadata's schema.
+    """
+    import sqlalchemy as sa
+    from sqlalchemy.dialects import postgresql
+
+    namespace, _, name = table.rpartition(".")
+
+    def constraint(suffix: str) -> Any:
+        """Return the name that PostgreSQL chooses, which has at most 63 bytes. It is exempt from naming conventions."""
+        return sa.schema.conv(name.encode()[: 63 - len(suffix)].decode(errors="ignore") + suffix)
+
+    return sa.Table(
+        name,
+        metadata,
+        sa.Column("id", postgresql.UUID(), server_default=sa.text("gen_random_uuid()")),
+        sa.Column("position", sa.BigInteger(), autoincrement=True),
+        sa.Column("task", postgresql.JSONB(), nullable=False),
+        sa.Column("sent_at", sa.DateTime(timezone=True)),
+        sa.Column("error", sa.Text()),
+        sa.Column("retry_at", sa.DateTime(timezone=True)),
+        sa.Column("tries", sa.Integer(), nullable=False, server_default=sa.text("0")),
+        # SQLAlchemy creates a serial column only in a primary key. Alembic does not compare primary keys.
+        sa.PrimaryKeyConstraint("id", "position", name=constraint("_pkey")),
+        sa.UniqueConstraint("position", name=constraint("_position_key")),
+        schema=namespace or sa.schema.BLANK_SCHEMA,
+    )
+
+
 def enqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
     """Insert tasks in the current transaction of a psycopg, Django or SQLAlchemy connection, or a SQLAlchemy session.
 
