@@ -109,12 +109,15 @@ def _redirect(m: Memory, undo: ExitStack) -> None:
         undo.callback(vars(client).update, dict(vars(client)))
         Client.__init__(client, caller=m)
         client._origin = own  # noqa: SLF001
-    default, attributes = clients[0], vars(own)
+    default, attributes, names = clients[0], vars(own), set(vars(clients[0]))
     m.client, own.__dict__ = default, vars(default)  # so that a codec that the test sets also applies to receipts and steps
 
     @undo.callback
     def detach() -> None:
         m.client, own.__dict__ = own, attributes | {"codec": default.codec}
+        for name in (vars(default).keys() - names) & set(dir(Client)):  # methods that the test has replaced
+            delattr(default, name)
+            setattr(default, name, getattr(default, name))  # a patch that is stopped later expects the attribute
 
 
 class Memory(Cluster):

@@ -201,14 +201,14 @@ class TestServer(unittest.TestCase):
             self.assertEqual([receipt.result() for receipt in receipts], [2, 4, 2])
             self.assertEqual(tasks.client.get(receipts[1].id).state, "completed")
 
-    def test_a_mock_of_the_default_client_may_outlast_the_block(self):
+    def test_a_mock_of_the_default_client_ends_with_the_block(self):
         rowlock.default_client()
         with memory() as tasks:
             patch = mock.patch.object(tasks.client, "get", return_value="mocked")
             patch.start()
             self.assertEqual(rowlock.default_client().get("id"), "mocked")
-        patch.stop()
         self.assertNotIsInstance(rowlock.default_client().get, mock.Mock)
+        patch.stop()
 
     def test_a_late_clean_up_does_not_reach_the_usual_servers(self):
         with Server() as server:
