@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -60,6 +61,10 @@ func TestManualSearch(t *testing.T) {
 		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
 		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
 		{"rolling upgrade", "/docs/guides/servers.html#upgrade"},
+		{"sidekiq", "/docs/comparison.html#comparison-with-other-systems"},
+		{"password", "/docs/guides/tokens.html#control-access-with-tokens"},
+		{"memory leak", "/docs/guides/workers.html#contain-a-memory-leak"},
+		{"labels", "/docs/guides/producers.html#add-labels"},
 		{"how do I take a backup", "/docs/guides/backup.html#back-up-a-cluster"},          // stop words
 		{"bounding queues", "/docs/guides/queues.html#bound-a-queue"},                     // stems
 		{"queue depth xyzzyplugh", "/docs/guides/queues.html#count-the-tasks-in-a-queue"}, // a word that the manual lacks
@@ -127,6 +132,59 @@ func TestManualReferenceTablesFit(t *testing.T) {
 	}
 }
 
+// TestManualCodeFitsItsColumn puts the content of every page, with all its tabs shown, into the column of one guide. That takes a fraction
+// of the time of visiting the pages.
+func TestManualCodeFitsItsColumn(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/docs/guides/retries.html")
+	for _, l := range []look{{"laptop", 1280, 900, false}, looks[2]} {
+		b.as(t, l)
+		blocks := 0
+		for _, page := range attributes(t, b, ".VPSidebar a, .VPNavBarMenu a[href^='/']", "href") {
+			hidden := ask[[]int](t, b, `fetch(`+quote(page)+`).then((r) => r.text()).then((html) => {
+				const column = document.querySelector("main .vp-doc");
+				column.replaceChildren(new DOMParser().parseFromString(html, "text/html").querySelector("main .vp-doc > div"));
+				for (const tab of column.querySelectorAll(".blocks > div")) tab.classList.add("active");
+				return [...column.querySelectorAll(":not(.language-diagram) > pre")].map((e) =>
+					Math.max(e.scrollWidth - e.clientWidth, Math.floor(e.getBoundingClientRect().right) - `+strconv.FormatInt(l.width, 10)+`));
+			})`)
+			blocks += len(hidden)
+			if len(hidden) > 0 && slices.Max(hidden) > 0 {
+				t.Errorf("%s on a %s: got code with %d hidden pixels, want none", page, l.name, slices.Max(hidden))
+			}
+		}
+		if blocks < 500 {
+			t.Errorf("got %d blocks of code, want at least 500", blocks)
+		}
+	}
+}
+
+func TestManualLandingPage(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/")
+	b.until(t, "a task on the first screen", `document.querySelector(".hero pre")?.getBoundingClientRect().bottom < innerHeight`)
+	b.until(t, "the picture", `document.querySelector(".vp-doc img").naturalWidth > 0`)
+	b.see(t, "build them from a clone")
+	for _, l := range looks {
+		b.as(t, l)
+		b.fits(t, l)
+		b.picture(t, "manual-home-"+l.name)
+	}
+	b.click(t, "Run your first task")
+	b.see(t, "Quickstart: your first task")
+	b.quiet(t)
+}
+
+func TestManualLabelsFitOnOneLine(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/docs/")
+	long := ask[[]string](t, b, `(() => {
+		for (const group of document.querySelectorAll(".VPSidebar .collapsed")) group.classList.remove("collapsed");
+		const lines = (e) => { const r = new Range(); r.selectNodeContents(e); return r.getClientRects().length };
+		return [...document.querySelectorAll(".VPSidebar .text")].filter((e) => lines(e) !== 1).map((e) => e.textContent);
+	})()`)
+	if len(long) > 0 {
+		t.Errorf("got the labels %q, want each on one line: shorten the links in docs/README.md", long)
+	}
+}
+
 func TestManualNavigationHasEveryPage(t *testing.T) {
 	root := filepath.Join("..", "..")
 	links := attributes(t, openManual(t, root, "/docs/"), ".VPSidebar a, .VPNavBarMenu a", "href")
@@ -138,7 +196,8 @@ func TestManualNavigationHasEveryPage(t *testing.T) {
 		for _, page := range pages {
 			text, err := os.ReadFile(page)
 			must(t, err)
-			if strings.HasPrefix(string(text), "# Moved\n") {
+			dir := filepath.Base(filepath.Dir(page))
+			if strings.HasPrefix(string(text), "# Moved\n") || dir == "site" || dir == "adr" { // the landing page, and the design decisions
 				continue
 			}
 			if want := strings.NewReplacer(root, "", "README.md", "", ".md", ".html").Replace(page); !slices.Contains(links, want) {

@@ -1,5 +1,6 @@
 // The configuration of the manual's site, which `make docs` builds from the repository's Markdown files.
 
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { slug } from "github-slugger";
@@ -9,6 +10,7 @@ import { navigation } from "./navigation.js";
 import { renderForSearch, terms } from "./search.js";
 import { tabs } from "./tabs.js";
 import { keepText } from "./text.js";
+import { markIndentation } from "./wrap.js";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 
@@ -16,16 +18,7 @@ const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 const root = process.env.ROWLOCK_TEST_MANUAL ?? here("../../..");
 const version = repository.split("/").at(-1);
 
-// The pages have wide examples and tables. A long name in a table breaks, so that it does not push the last column out of sight.
-const style = `
-#app .content-container { max-width: none }
-#app .vp-doc :is(td, th) { padding: 8px }
-.vp-doc td code { display: inline-block; width: max-content; max-width: 26ch; padding-block: 0; overflow-wrap: anywhere }
-.vp-doc table:has(th:nth-child(4)) td code { max-width: 20ch }
-.vp-doc table:not(:has(th:nth-child(3))) td:last-child code { display: inline }
-.vp-doc td:last-child { min-width: 18ch; overflow-wrap: anywhere }
-.vp-doc td:has(br) { white-space: nowrap }
-`;
+const logo = `data:image/svg+xml,${encodeURIComponent(readFileSync(here("../../../web/src/mark.svg"), "utf8"))}`;
 
 // A page is compiled to a module that imports Vue. The pages are outside this directory, so they would not find its node_modules.
 const resolveVue = {
@@ -38,10 +31,7 @@ const resolveVue = {
 export default defineConfig({
   title: "Rowlock",
   description: "A distributed task scheduler in one binary",
-  head: [
-    ["link", { rel: "icon", href: "data:," }],
-    ["style", {}, style],
-  ],
+  head: [["link", { rel: "icon", href: logo }]],
   srcDir: root,
   srcExclude: ["bin/**", "**/build/**", "**/testdata/**"], // VitePress itself excludes node_modules and dist.
   outDir: join(root, "bin/docs"),
@@ -53,11 +43,14 @@ export default defineConfig({
   markdown: {
     anchor: { slugify: slug },
     attrs: { disable: true }, // It would take text in braces for attributes.
-    languageAlias: { "sh-session": "shellsession", alloy: "hcl", haproxy: "ini" },
+    languageAlias: { "sh-session": "shellsession", alloy: "hcl", haproxy: "ini", diagram: "ini" },
+    codeTransformers: [markIndentation],
     config: (md) => md.use(resolveLinks, root).use(keepText).use(tabs),
   },
   themeConfig: {
+    logo,
     nav: [
+      { text: "Overview", link: "/overview.html" },
       { text: "Contents", link: "/docs/" },
       { text: version, link: repository },
     ],

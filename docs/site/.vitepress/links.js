@@ -1,13 +1,16 @@
 // Translates the links between the repository's files into those of the site, and fails the build if a link is broken.
 
 import { existsSync } from "node:fs";
-import { join, posix } from "node:path";
+import { join, posix, relative } from "node:path";
 
 /** The repository at the tag of this version. `make version` keeps it current. */
 export const repository = "https://github.com/rowlock/rowlock/blob/v0.8.0";
 
-/** Makes a README the index page of its directory. */
-export const rewrite = (page) => page.replace(/(^|\/)README\.md$/, "$1index.md");
+/** The landing page takes the place of the repository's README. */
+const moved = { "docs/site/home.md": "index.md", "README.md": "overview.md" };
+
+/** Returns a page's path in the site's tree. A README becomes the index page of its directory. */
+export const rewrite = (page) => moved[page] ?? page.replace(/\/README\.md$/, "/index.md");
 
 /** Returns the path on the site of a Markdown file. */
 export const address = (page) => `/${rewrite(page)}`.replace(/\/index\.md$/, "/").replace(/\.md$/, ".html");
@@ -24,9 +27,10 @@ export function resolveLinks(md, root) {
   const render = md.renderer.rules.link_open;
   md.renderer.rules.link_open = (tokens, i, options, env, self) => {
     const href = tokens[i].attrGet("href");
-    const { file, anchor } = target(env.relativePath, href);
+    const page = relative(root, env.realPath ?? env.path); // before the rewrite
+    const { file, anchor } = target(page, href);
     if (file !== undefined) {
-      if (!existsSync(join(root, file))) throw new Error(`${env.relativePath}: broken link to ${href}`);
+      if (!existsSync(join(root, file))) throw new Error(`${page}: broken link to ${href}`);
       tokens[i].attrSet("href", (file.endsWith(".md") ? address(file) : `${repository}/${file}`) + anchor);
     }
     return render(tokens, i, options, env, self);

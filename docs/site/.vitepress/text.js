@@ -1,7 +1,7 @@
 // VitePress compiles a page as a Vue template, in which {{name}} is an expression and <ID> is a component. In the manual, both are text.
 
 /** Matches the start of the HTML that pages may use. */
-const markup = /^\s*<(!--|\/?(a|br|details|img|kbd|picture|source|sub|summary|sup)[\s/>])/;
+const markup = /^\s*<(!--|\/?(a|br|details|div|img|kbd|picture|source|sub|summary|sup)[\s/>])/;
 
 /** Removes comments, which would be indexed for search, and marks the paths of images as relative, so that Vite copies the files. */
 const html = (text) => text.replace(/<!--.*?-->/gs, "").replace(/ (src|srcset)="(?!\w+:)/g, ' $1="./');

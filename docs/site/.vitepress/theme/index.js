@@ -1,8 +1,10 @@
-// The default theme, with the manual's search options and tabs.
+// The default theme, with the manual's styles, search options and tabs.
 
 import DefaultTheme from "vitepress/theme";
 import { ranking, terms } from "../search.js";
 import { rememberLanguage } from "./language.js";
+import "./manual.css";
+import "./home.css";
 
 export default {
   extends: DefaultTheme,
