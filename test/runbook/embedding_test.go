@@ -49,7 +49,8 @@ await sh -c 'rowlock cluster members -o json | jq -e "length == 3 and all(.[]; .
 rowlock cluster members
 kill -9 ${pid[1]}
 start
-while read -r email; do curl -fsS "$LISTEN/confirm" -d "email=$email"; done <acknowledged
+test "$(curl -so /dev/null -w '%{http_code}' "$LISTEN/confirm" -d email=ada)" = 401
+while read -r email; do curl -fsS -u admin:secret "$LISTEN/confirm" -d "email=$email"; done <acknowledged
 await sh -c 'cut -d" " -f2 welcomed >finished; ! grep -vxFf finished acknowledged'
 rowlock enqueue hello
 kill $app; wait $app

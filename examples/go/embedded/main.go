@@ -2,9 +2,9 @@
 //
 //	ADMIN_PASSWORD=secret go run ./examples/go/embedded
 //	curl localhost:8080/signup -d email=ada@example.com
-//	curl localhost:8080/confirm -d email=ada@example.com
+//	curl -u admin:secret localhost:8080/confirm -d email=ada@example.com
 //
-// The dashboard is at http://localhost:8080/jobs/, for any user name with that password.
+// An administrator confirms each signup. The dashboard is at http://localhost:8080/jobs/, for any user name with that password.
 package main
 
 import (
@@ -82,11 +82,12 @@ func serve(ctx context.Context, c *client.Client, mux *http.ServeMux) error {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})
-	mux.HandleFunc("POST /confirm", func(w http.ResponseWriter, r *http.Request) {
+	// Anyone can guess a task's unique key or ID, so a request that names one needs authorization.
+	mux.Handle("POST /confirm", requireAdmin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := c.SignalByKey(r.Context(), client.DefaultQueue, r.FormValue("email"), "confirmed", true); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
-	})
+	})))
 	web := &http.Server{Addr: cmp.Or(os.Getenv("LISTEN"), "localhost:8080"), Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return errors.Join(w.Run(ctx), web.Close()) })

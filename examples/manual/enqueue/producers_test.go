@@ -52,6 +52,16 @@ func TestEnqueueUsesTheEnvironmentAndTheKindsOptions(t *testing.T) {
 	fixture.Equal(t, "max attempts", tasks[0].MaxAttempts, 5)
 }
 
+func TestLabelsAreStored(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	// #region labels
+	receipt, err := c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Label("customer", "42"))
+	// #endregion
+	fixture.Check(t, err)
+	fixture.Equal(t, "label", stored(t, c, receipt.ID).Labels["customer"], "42")
+}
+
 func TestEnqueueManyIsNotAtomic(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()

@@ -2,6 +2,7 @@ package enqueue
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -45,19 +46,51 @@ func TestResultWaitsForTheHandler(t *testing.T) {
 	fixture.Equal(t, "result", got, 49)
 }
 
+// #region get
+func ownTask(ctx context.Context, c *client.Client, user, id string) (*client.TaskInfo, error) {
+	info, err := c.Get(ctx, id)
+	if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrInvalid) {
+		return nil, errNoSuchTask
+	}
+	if err != nil {
+		return nil, err
+	}
+	if owner, ok := info.Labels["owner"]; !ok || owner != user {
+		return nil, errNoSuchTask
+	}
+	return info, nil // see info.State, info.Errors and info.DecodeResult
+}
+
+var errNoSuchTask = errors.New("no such task") // respond with 404
+
+// #endregion
+
+func TestOnlyTheOwnerSeesATask(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	// #region get
+	receipt, err := c.Enqueue(ctx, Square{N: 7}, client.Label("owner", "ada"))
+	// #endregion
+	fixture.Check(t, err)
+	unowned, err := c.Enqueue(ctx, Square{N: 8})
+	fixture.Check(t, err)
+	info, err := ownTask(ctx, c, "ada", receipt.ID)
+	fixture.Check(t, err)
+	fixture.Equal(t, "state", info.State, client.Pending)
+	for _, request := range []struct{ user, id string }{{"bob", receipt.ID}, {"", unowned.ID}, {"ada", "0000000000ZZZ"}, {"ada", "not-an-id"}} {
+		_, err := ownTask(ctx, c, request.user, request.id)
+		wantError(t, err, errNoSuchTask)
+	}
+}
+
 func TestCancelledTaskHasAStateButNoResult(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
 	receipt, err := c.Enqueue(ctx, Square{N: 7})
 	fixture.Check(t, err)
-	id := receipt.ID
-	_, err = c.Cancel(ctx, id)
+	_, err = c.Cancel(ctx, receipt.ID)
 	fixture.Check(t, err)
-	// #region get
-	info, err := c.Get(ctx, id) // see info.State, info.Errors and info.DecodeResult
-	// #endregion
-	fixture.Check(t, err)
-	fixture.Equal(t, "state", info.State, client.Cancelled)
-	_, err = client.Result[int](ctx, c, id)
+	fixture.Equal(t, "state", stored(t, c, receipt.ID).State, client.Cancelled)
+	_, err = client.Result[int](ctx, c, receipt.ID)
 	wantError(t, err, client.ErrTaskFailed)
 }

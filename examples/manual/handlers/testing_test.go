@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
@@ -70,6 +71,29 @@ func TestSharedServerRunsTasks(t *testing.T) {
 	fixture.Check(t, err)
 	waitFor(t, c, receipt.ID, client.Completed)
 }
+
+// #region open
+func TestGreetOnAServer(t *testing.T) {
+	ctx, c := t.Context(), rowlock.OpenTest(t).Client()
+	receipt, err := c.Enqueue(ctx, Greet{Name: "Ada"}, client.MaxAttempts(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, err := worker.New(c, worker.Config{UntilEmpty: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	worker.Handle(w, greet)
+	if err := w.Run(ctx); err != nil {
+		t.Fatal(err)
+	}
+	got, err := client.Result[string](ctx, c, receipt.ID)
+	if got != "Hello Ada" || err != nil {
+		t.Errorf("got %q and error %v, want a greeting", got, err)
+	}
+}
+
+// #endregion
 
 type Refund struct{}
 

@@ -1,11 +1,13 @@
 package queues
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
+	"github.com/rowlock/rowlock/worker"
 )
 
 func TestQueueLimits(t *testing.T) {
@@ -40,4 +42,52 @@ func TestLimitsForEachKey(t *testing.T) {
 	fixture.Check(t, err)
 	fixture.Equal(t, "concurrency", queue.Settings.KeyMaxRunning, 2)
 	fixture.Equal(t, "rate", queue.Settings.KeyRate.Tasks, 10)
+}
+
+// #region vendor
+type SyncContact struct{ ID int }
+
+type SyncDeal struct{ ID int }
+
+func (SyncContact) Kind() string { return "sync_contact" }
+func (SyncDeal) Kind() string    { return "sync_deal" }
+
+// #endregion
+
+func TestKindsAndWorkersShareARate(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	// #region vendor
+	_, err := c.Queues().Set(ctx, "crm", client.QueueSettings{
+		Rate: client.RateLimit{Tasks: 100, Per: time.Minute, Burst: 1},
+	})
+	// #endregion
+	fixture.Check(t, err)
+	runCRMWorker[SyncContact](t, c)
+	runCRMWorker[SyncDeal](t, c)
+	// #region vendor
+	crm := []client.Option{client.Queue("crm")}
+	receipts, err := c.EnqueueMany(ctx, []client.NewTask{
+		{Args: SyncContact{ID: 7}, Options: crm},
+		{Args: SyncDeal{ID: 8}, Options: crm},
+	})
+	// #endregion
+	fixture.Check(t, err)
+	var longest time.Duration
+	for _, receipt := range receipts {
+		info, err := c.Wait(ctx, receipt.ID)
+		fixture.Check(t, err)
+		longest = max(longest, info.FinishedAt.Sub(info.EnqueuedAt))
+	}
+	if want := 500 * time.Millisecond; longest < want { // starts are 600 ms apart
+		t.Errorf("the second task took %v, want at least %v", longest, want)
+	}
+}
+
+func runCRMWorker[T client.Args](t *testing.T, c *client.Client) {
+	t.Helper()
+	w, err := worker.New(c, worker.Config{Queues: map[string]int{"crm": 1}})
+	fixture.Check(t, err)
+	worker.Handle(w, func(context.Context, *worker.Task[T]) error { return nil })
+	fixture.Run(t, w)
 }

@@ -9,7 +9,7 @@ import inspect
 import re
 import textwrap
 import types
-from collections import Counter
+from collections import Counter, defaultdict
 from pathlib import Path
 
 import celery
@@ -49,7 +49,7 @@ class FromCelery(Guide):
     """The same checks pass for the Celery code and for its translation."""
 
     def setUp(self):
-        self.attempts, self.reports, self.tenants = Counter(), [], {}
+        self.attempts, self.reports, self.tenants, self.statuses = Counter(), [], {}, defaultdict(list)
         self.app = app = celery.Celery("shop", broker="memory://", backend="cache+memory://")
         app.conf.update(broker_transport_options={"polling_interval": 0.01}, worker_hijack_root_logger=False)
         app.conf.worker_prefetch_multiplier = 0  # with a limit, the worker pauses for seconds
@@ -64,7 +64,10 @@ class FromCelery(Guide):
             if to == "invalid" or (to == "flaky" and self.attempts[to] == 1):
                 raise ValueError(to) if to == "invalid" else ConnectionError(to)
 
-        names = self.module("shop.tasks", app=self.app, deliver=deliver, **values)
+        def set_status(task_id, status):
+            self.statuses[task_id].append(status)
+
+        names = self.module("shop.tasks", app=self.app, deliver=deliver, set_status=set_status, **values)
         for code in self.blocks:
             if code.startswith(f"# {system}\n"):
                 execute(code, names)
@@ -90,6 +93,12 @@ class FromCelery(Guide):
         self.assertEqual(self.attempts, {"bob": 1, "flaky": 2, "eve": 1, "invalid": 1})  # Ada's mail is still delayed
         self.assertEqual(set(self.tenants.values()), {"acme"})
 
+    def check_base_class(self, enqueue):
+        for count, want in (("3", ["active", "complete"]), ("three", ["active", "failed"])):
+            statuses = self.statuses[enqueue(count).id]
+            eventually("the last status", lambda statuses=statuses: len(statuses) == 2)
+            self.assertEqual(statuses, want)
+
     def test_celery(self):
         names = self.load(
             "Celery", lambda: celery.current_task.request.tenant, chord=celery.chord, before_task_publish=before_task_publish,
@@ -98,15 +107,23 @@ class FromCelery(Guide):
         self.addCleanup(before_task_publish.disconnect, names["add_tenant"])
         self.start_celery()
         self.check(names)
+        self.check_base_class(names["import_rows"].delay)
         self.assertEqual(names["send_mail"].name, "shop.tasks.send_mail")
 
     def test_rowlock(self):
         tenant = contextvars.ContextVar("tenant", default="none")
         tenant.set("acme")
         names = self.load("Rowlock", tenant.get, current_tenant=tenant, report=rowlock.task(self.report()))
-        self.start(names["send_mail"], names["report"])
+        self.start(names["send_mail"], names["report"], names["import_rows"])
         self.check(names)
+        self.check_base_class(names["import_rows"].enqueue)
         self.assertEqual(names["send_mail"].kind, "shop.tasks.send_mail")
+
+    def test_a_schedule_needs_a_new_name(self):
+        [(old, new)] = re.findall(r'such as `"([^"]+)"` to `([^`]+)`', (SDK / "docs/celery.md").read_text())
+        call = rowlock.NewTask("digest", None, {"queue": "digests"})
+        self.assertRaisesRegex(rowlock.InvalidError, "valid schedule name", self.client.schedules.put, old, "@daily", call)
+        self.assertEqual(self.client.schedules.put(new, "@daily", call).name, new)
 
     def test_an_explicit_retry_records_its_cause(self):
         [statement] = re.findall(r"`(raise RetryAfter[^`]* from e)`", (Path(__file__).parents[1] / "docs/celery.md").read_text())

@@ -97,7 +97,13 @@ class Frameworks(unittest.TestCase):
             self.assertEqual(answer.status_code, 202)
             tasks.run()
             self.assertEqual(web.get(f"/tasks/{answer.json()['task']}").json(), {"state": "completed", "result": "welcomed ada"})
-            self.assertEqual(web.get("/tasks/0000000000ZZZ").status_code, 404)
+            ada = answer.json()["task"]
+            web.post("/sign-up?address=bob")  # replaces the session cookie
+            for task_id in (ada, fastapi_app.send_welcome.enqueue("no owner").id, "0000000000ZZZ", "not-an-id"):
+                refused = web.get(f"/tasks/{task_id}")
+                self.assertEqual((refused.status_code, refused.json()), (404, {"detail": "no such task"}), task_id)
+            web.cookies.clear()
+            self.assertEqual(web.get(f"/tasks/{ada}").status_code, 401)
 
     @needs("django")
     def test_django(self) -> None:

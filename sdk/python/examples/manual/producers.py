@@ -33,3 +33,8 @@ receipt = send_sms.options(max_attempts=1).enqueue("555-0100")
 # endregion
 info = client.get(receipt.id)
 assert (info.queue, info.max_attempts) == ("sms", 1)
+
+# region labels
+receipt = send_email.options(labels={"customer": "42"}).enqueue("ada@example.com")
+# endregion
+assert [t.id for t in client.list(where='labels.customer == "42"')] == [receipt.id]

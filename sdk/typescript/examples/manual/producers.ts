@@ -22,4 +22,9 @@ const { id } = await client.enqueue(sendSms, { to: "555-0100" }, { maxAttempts: 
 // #endregion
 const info = await client.get(id);
 assert.deepEqual([info.queue, info.maxAttempts], ["sms", 1]);
+
+// #region labels
+const labeled = await client.enqueue(sendEmail, { to: "ada@example.com" }, { labels: { customer: "42" } });
+// #endregion
+assert.equal((await client.get(labeled)).labels.customer, "42");
 client.close();
