@@ -10,7 +10,7 @@ import { navigation } from "./navigation.js";
 import { renderForSearch, terms } from "./search.js";
 import { tabs } from "./tabs.js";
 import { keepText } from "./text.js";
-import { markIndentation } from "./wrap.js";
+import { fenceIndentedCode, markIndentation } from "./wrap.js";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 
@@ -45,7 +45,7 @@ export default defineConfig({
     attrs: { disable: true }, // It would take text in braces for attributes.
     languageAlias: { "sh-session": "shellsession", alloy: "hcl", haproxy: "ini", diagram: "ini" },
     codeTransformers: [markIndentation],
-    config: (md) => md.use(resolveLinks, root).use(keepText).use(tabs),
+    config: (md) => md.use(resolveLinks, root).use(keepText).use(tabs).use(fenceIndentedCode),
   },
   themeConfig: {
     logo,
