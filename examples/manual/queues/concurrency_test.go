@@ -61,8 +61,10 @@ func TestKindsAndWorkersShareARate(t *testing.T) {
 	_, err := c.Queues().Set(ctx, "crm", client.QueueSettings{
 		Rate: client.RateLimit{Tasks: 100, Per: time.Minute, Burst: 1},
 	})
+	if err != nil {
+		panic(err)
+	}
 	// #endregion
-	fixture.Check(t, err)
 	runCRMWorker[SyncContact](t, c)
 	runCRMWorker[SyncDeal](t, c)
 	// #region vendor
