@@ -102,7 +102,7 @@ def memory(*, allow_failures: bool = False, step_as_run: bool = False, middlewar
 
 
 def _redirect(m: Memory, undo: ExitStack) -> None:
-    """Make the lasting clients use `m` until `undo` closes. Afterward, `m` and its receipts use a client of their own."""
+    """Make the lasting clients use `m` until `undo` closes. `m.client` and the receipts stay in memory afterward."""
     own = m.client
     clients = undo.enter_context(_test_client.block(undo.enter_context(ExitStack())))
     for client in clients:
@@ -110,12 +110,13 @@ def _redirect(m: Memory, undo: ExitStack) -> None:
         Client.__init__(client, caller=m)
         client._origin = own  # noqa: SLF001
     default, attributes, names = clients[0], vars(own), set(vars(clients[0]))
-    m.client, own.__dict__ = default, vars(default)  # so that a codec that the test sets also applies to receipts and steps
+    own.__dict__ = vars(default)  # a codec or a mock that the test sets on one client also applies to the other
 
     @undo.callback
     def detach() -> None:
-        m.client, own.__dict__ = own, attributes | {"codec": default.codec}
+        own.__dict__ = attributes | {"codec": default.codec}
         for name in (vars(default).keys() - names) & set(dir(Client)):  # methods that the test has replaced
+            setattr(own, name, getattr(default, name))
             delattr(default, name)
             setattr(default, name, getattr(default, name))  # a patch that is stopped later expects the attribute
 

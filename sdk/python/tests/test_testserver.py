@@ -46,7 +46,7 @@ import pytest, rowlock
 def test_view(request, fixture):
     client = request.getfixturevalue(fixture).client
     import views
-    assert views.client is client is rowlock.default_client()
+    assert views.client is rowlock.default_client()
     views.client.enqueue("mail")
     assert len(list(client.list())) == 1
 """
@@ -200,6 +200,13 @@ class TestServer(unittest.TestCase):
         with memory():
             self.assertEqual([receipt.result() for receipt in receipts], [2, 4, 2])
             self.assertEqual(tasks.client.get(receipts[1].id).state, "completed")
+
+    def test_the_memory_client_stays_in_memory_after_the_block(self):
+        with memory() as tasks:
+            client = tasks.client
+            rowlock.default_client().enqueue("during")
+        client.enqueue("after")
+        self.assertEqual(sorted(t.kind for t in client.list()), ["after", "during"])
 
     def test_a_mock_of_the_default_client_ends_with_the_block(self):
         rowlock.default_client()
