@@ -54,6 +54,10 @@ type stepState struct {
 
 	// missed has the entries that the handler had not reached when it last suspended or completed. It requires LevelStepRepairs.
 	missed nameList
+
+	// onlyRepeatedSaves means that the last lease that changed the journal did so only with repeated saves; see change.repeatsSave. It
+	// requires levelRepeatedSaves.
+	onlyRepeatedSaves bool
 }
 
 // emptyStepState is the encoding of the zero value, which is never stored.
@@ -64,6 +68,8 @@ func (st *stepState) append(b []byte) []byte {
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
 	b = appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
 	switch {
+	case st.onlyRepeatedSaves:
+		return appendBool(appendBytes(appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), st.usedSteps), st.missed), true)
 	case len(st.missed) > 0:
 		return appendBytes(appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), st.usedSteps), st.missed)
 	case st.usedSteps:
@@ -87,6 +93,7 @@ func (r *reader) stepState() stepState {
 	if len(r.b) > 0 {
 		st.missed = r.bytes()
 	}
+	st.onlyRepeatedSaves = len(r.b) > 0 && r.bool()
 	return st
 }
 

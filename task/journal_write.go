@@ -137,7 +137,7 @@ func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
 // createEntry applies a write that adds or overwrites an entry.
 func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	endsIteration := c.Kind == EntryCheckpoint && len(c.forget) > 0
-	revision := max(c.Revision, 1)
+	revision, repeated := max(c.Revision, 1), c.repeatsSave()
 	if c.changes = true; c.old != nil {
 		revision, c.changes = max(c.Revision, c.old.ref()+1), !c.old.holds(c.Value)
 		c.alsoForget(c.old)
@@ -149,6 +149,9 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	m.prepare(s, r, c)
 	if !c.ConfirmsFailures && c.changes {
 		m.settleUndone(r, true)
+	}
+	if c.changes {
+		m.noteChange(r, repeated)
 	}
 	j, offset := m.addEntry(r, c.JournalWrite, revision, child)
 	e := j.at(offset)
@@ -182,6 +185,23 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 		m.recordStepAttempt(s, r, c.JournalWrite)
 	}
 	return m.followUp(s, r, c, offset), OK
+}
+
+// repeatsSave reports whether the write is a save that gets no further than the stored one. Its value may still differ, as a status with a
+// timestamp does in every run.
+func (c *change) repeatsSave() bool {
+	return c.old != nil && len(c.Forget) == 0 && c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
+}
+
+// noteChange must precede each change of the journal by the lease holder. repeated means that the change is a repeated save.
+func (m *Machine) noteChange(r *record, repeated bool) {
+	if m.level < levelRepeatedSaves {
+		return
+	}
+	if st, only := m.stepStateOf(r), repeated && !m.madeProgress(r); st.onlyRepeatedSaves != only {
+		st.onlyRepeatedSaves = only
+		m.setStepState(r, &st)
+	}
 }
 
 // admitEntry checks that a new entry fits, and spawns its child.
@@ -418,11 +438,12 @@ func (m *Machine) written(r *record, e entry, w *JournalWrite) JournalEntry {
 	return out
 }
 
-// madeProgress reports whether a running task has changed its journal during this attempt.
+// madeProgress reports whether a running task has changed its journal during this attempt, other than with repeated saves.
 func (m *Machine) madeProgress(r *record) bool {
 	j, started := m.journalOf(r), m.tasks.extra(r).started
 	written := j.time(journalWrittenAt)
-	return written != 0 && (j.time(journalWriterStart) == started || m.level >= LevelStepRules && written > started)
+	changed := written != 0 && (j.time(journalWriterStart) == started || m.level >= LevelStepRules && written > started)
+	return changed && !m.stepStateOf(r).onlyRepeatedSaves
 }
 
 // inProgress reports whether a task is running, is suspended or has recorded work. A newer task with the same unique key neither replaces

@@ -243,6 +243,8 @@ const (
 	levelOneDeath = level10
 	// levelAttemptsLeft: a lease and the result of a journal write report how many attempts may still fail.
 	levelAttemptsLeft = level10
+	// levelRepeatedSaves: a save that gets no further than the stored one restarts no count of worker deaths or lost leases.
+	levelRepeatedSaves = level10
 	// levelDeadLetterRetention introduces QueueSettings.DeadLetterRetention; see dead_letter_expiry.go.
 	levelDeadLetterRetention = level10
 	// levelAcknowledgedRuns: an acknowledgement records the runs that are being retried.

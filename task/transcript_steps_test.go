@@ -183,7 +183,7 @@ func (s *stepStage) writeLine(a *arguments) {
 		Keep: a.flag("keep"), Interrupt: a.flag("interrupt"), Failed: a.has("error"), Duration: a.duration("for"), Until: a.time("until"),
 		Run: a.flag("run"), Stopped: a.flag("stopped"), Attempt: uint32(a.number("attempt")), PlainSleep: a.flag("plain"),
 		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")), DelayRequested: a.flag("requested"),
-		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))),
+		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))), SaveNumber: a.number("save"),
 		Forget: s.numbers(l.ID, a.list("forget")), Cancel: s.numbers(l.ID, a.list("cancel")), Confirm: s.numbers(l.ID, a.list("confirm")),
 	}
 	w.Value = stepValue(cmp.Or(a.value("value"), a.value("error")))
