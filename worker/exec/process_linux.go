@@ -13,6 +13,18 @@ import (
 
 // groupProcesses lists the live processes of a group. The list is empty if /proc is not mounted.
 func groupProcesses(leader int) processes {
+	return listProcesses(func(pid int) bool {
+		group, err := syscall.Getpgid(pid)
+		return err == nil && group == leader
+	})
+}
+
+// allProcesses is like groupProcesses, but also finds the programs that have left a script's group, such as timeout(1).
+func allProcesses() processes {
+	return listProcesses(func(pid int) bool { return pid != os.Getpid() })
+}
+
+func listProcesses(wanted func(pid int) bool) processes {
 	proc, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -22,10 +34,7 @@ func groupProcesses(leader int) processes {
 	members := processes{}
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry)
-		if err != nil {
-			continue
-		}
-		if group, err := syscall.Getpgid(pid); err != nil || group != leader {
+		if err != nil || !wanted(pid) {
 			continue
 		}
 		if p := readProcess(pid); p != nil {
@@ -63,6 +72,23 @@ func exitFailed(pid int) bool {
 	const exitCode = 52 - 3 // see proc_pid_stat(5)
 	_, fields := readStat(pid)
 	return len(fields) > exitCode && fields[exitCode] != "0"
+}
+
+// killTree kills the descendants of a process. It stops them all first, so that none sees the end of another one's output.
+func killTree(root int) {
+	stopped := map[int]bool{}
+	for more := true; more; {
+		more = false
+		all := allProcesses()
+		for pid := range all {
+			if all.descends(pid, root) && !stopped[pid] && syscall.Kill(pid, syscall.SIGSTOP) == nil {
+				stopped[pid], more = true, true
+			}
+		}
+	}
+	for pid := range stopped {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // fails only if it has exited
+	}
 }
 
 // peerOf returns the process at the other end of a Unix socket, or 0.

@@ -8,6 +8,10 @@ import "net"
 
 func groupProcesses(int) processes { return nil }
 
+func allProcesses() processes { return nil }
+
+func killTree(int) {}
+
 func readProcess(int) *process { return nil }
 
 func peerOf(net.Conn) int { return 0 }

@@ -31,11 +31,16 @@ func (all processes) ancestry(pid int) (line []*process) {
 	return line
 }
 
+// descends reports whether a process is a descendant of another.
+func (all processes) descends(pid, ancestor int) bool {
+	return pid != ancestor && slices.Contains(all.ancestry(pid), all[ancestor])
+}
+
 // jobs tracks the step commands of a script, to tell whether its other jobs are still working.
 type jobs struct {
 	mu       sync.Mutex // guards what follows
 	leader   int        // of the script's process group
-	commands map[int]bool
+	commands map[int]*command
 	// candidates are the background processes of 'rowlock step candidate'.
 	candidates []int
 }
@@ -51,10 +56,10 @@ func (j *jobs) enter(pid int) *command {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.commands == nil {
-		j.commands = map[int]bool{}
+		j.commands = map[int]*command{}
 	}
-	j.commands[pid] = true
-	return &command{j, pid}
+	j.commands[pid] = &command{jobs: j, pid: pid}
+	return j.commands[pid]
 }
 
 func (j *jobs) snapshot() (all processes, commands []int) {
@@ -77,7 +82,8 @@ func (j *jobs) snapshot() (all processes, commands []int) {
 // command is one 'rowlock step' process.
 type command struct {
 	*jobs
-	pid int // 0 if unknown
+	pid   int          // 0 if unknown
+	state commandState // guarded by mu
 }
 
 func (c *command) markCandidate() {
@@ -141,7 +147,7 @@ func piped(from, to *process) bool {
 func (c *command) signalChildren(signal os.Signal) (found bool) {
 	all, _ := c.snapshot()
 	for pid := range all {
-		if pid == c.pid || !slices.Contains(all.ancestry(pid), all[c.pid]) {
+		if !all.descends(pid, c.pid) {
 			continue
 		}
 		found = true

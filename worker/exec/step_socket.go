@@ -105,7 +105,7 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	}
 	c := &connection{command: s.jobs.enter(peerOf(conn)), out: out, outcome: make(chan stepsocket.Outcome, 1)}
 	defer c.leave()
-	ctx, cancel := context.WithCancelCause(journal.WithPatience(ctx, c.patience))
+	ctx, cancel := context.WithCancelCause(journal.WithStalls(journal.WithPatience(ctx, c.patience), c.stalls))
 	defer cancel(nil)
 	isCandidate := req.Op == stepsocket.Candidate
 	if isCandidate {
@@ -118,13 +118,16 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	}
 	c.stoppable = req.Op == stepsocket.Exec || isCandidate
 	output, err := s.script.do(ctx, req, c.run)
-	if journal.Pauses(err) {
-		// The command stays blocked until it is killed, so that the script cannot continue after it.
-		journal.From(ctx).Drain()
-		s.kill()
+	if pauses := journal.Pauses(err); pauses || errors.Is(err, journal.ErrStalled) || journal.Outlived(err) && c.is(waiting) {
+		// The command stays blocked until it is killed, so that the script cannot continue after it, and its output does not end.
+		if c.set(paused); pauses {
+			journal.From(ctx).Drain()
+			s.kill()
+		}
 		<-s.closed.Done()
 		return
 	}
+	c.set(active)
 	if !c.ran.Load() && (req.Op == stepsocket.Exec || req.Op == stepsocket.Run) {
 		s.drainInput(c.command, journal.From(ctx).Took(req.Name))
 	}
@@ -180,9 +183,14 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 		return stepsocket.Outcome{}, err
 	}
 	var terminate <-chan time.Time
+	input := c.watchInput()
+	defer input.end()
 	for done := ctx.Done(); ; {
 		select {
 		case outcome, ok := <-c.outcome:
+			if input.stopped {
+				return outcome, journal.ErrStalled
+			}
 			if ok {
 				return outcome, nil
 			}
@@ -197,6 +205,8 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 			if cause := context.Cause(ctx); c.stoppable && (errors.Is(cause, journal.ErrTaskCancelled) || errors.Is(cause, journal.ErrLoser)) {
 				terminate = time.After(0)
 			}
+		case <-input.due:
+			input.check()
 		case <-terminate:
 			if !c.signalChildren(syscall.SIGTERM) { // the program may not have started yet
 				terminate = time.After(acceptPause)

@@ -17,6 +17,9 @@ var (
 	ErrLeaseLost     = errors.New("worker: the lease is lost")
 )
 
+// ErrStalled ends the function of a step that depends on a wait; see Stalls. The step returns it, and records nothing.
+var ErrStalled = errors.New("the step depends on a wait")
+
 var (
 	errNoTask   = errors.New("steps: the context does not belong to a task: pass the handler's context")
 	errFinished = errors.New("steps: the handler has already returned")
@@ -85,6 +88,9 @@ func Pauses(err error) bool {
 	_, paused := errors.AsType[*pauseError](err)
 	return paused || errors.Is(err, ErrSuspended) || errors.Is(err, errChanged)
 }
+
+// Outlived reports whether an operation has ended with err because the handler has returned.
+func Outlived(err error) bool { return errors.Is(err, errFinished) }
 
 // interruption returns the error of an operation whose context is done. It matches both the context's error and its cause.
 func interruption(ctx context.Context) error {

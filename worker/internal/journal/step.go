@@ -160,6 +160,9 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	if cause := unencodable(err); cause != nil {
 		return nil, c.unstored(&permanentError{cause}, begin)
 	}
+	if wraps(err, ErrStalled) {
+		return nil, err
+	}
 	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
 		return nil, cmp.Or(c.interrupt(true), err)
 	}

@@ -34,6 +34,24 @@ func WithPatience(ctx context.Context, p Patience) context.Context {
 	return context.WithValue(ctx, patienceKey{}, p)
 }
 
+// Stalls is called repeatedly while a wait is parked. It returns how many running steps cannot end before a wait does. They do not delay
+// the suspension, so their functions must return ErrStalled after it.
+type Stalls func() int
+
+type stallsKey struct{}
+
+// WithStalls returns a context for the operations of a branch on which running steps may depend.
+func WithStalls(ctx context.Context, s Stalls) context.Context {
+	return context.WithValue(ctx, stallsKey{}, s)
+}
+
+func countStalls(ctx context.Context) int {
+	if count, ok := ctx.Value(stallsKey{}).(Stalls); ok {
+		return count()
+	}
+	return 0
+}
+
 // Goroutine identifies a goroutine.
 type Goroutine uint64
 
@@ -175,8 +193,9 @@ func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 		patience = func() time.Duration { return 0 }
 	}
 	for idleSince, started, refreshed := begin, -1, (time.Time{}); ctx.Err() == nil; {
+		stalled := countStalls(ctx)
 		j.mu.Lock()
-		busy, over, changes := s.active > len(s.parked), s.refusal() != nil, j.changes()
+		busy, over, changes := s.active > len(s.parked)+stalled, s.refusal() != nil, j.changes()
 		beside := !w.due.IsZero() && s.hasWorkingSibling()
 		due := !w.due.IsZero() && (!w.due.After(j.turns.now) || time.Now().After(w.due) && time.Since(refreshed) > refreshPause)
 		if busy = busy || beside && len(j.running) > 0; busy || started != s.started {
