@@ -107,6 +107,12 @@ func TestReplayNeverTakesACheckpointBack(t *testing.T) {
 		{"first save of each run", "=a one . | =b two . | =c three . | =d four .", "a b c d"},
 		{"read first, then a replay", "=a =b ?go | < =b =c ?go ?end | =a label =b more =c ?go ?end =d", "a b c"},
 		{"stored value under another number", "=a =b ?go | =x =y =b ?go . | =x =y label =b ?go =c ?end", "a b c"},
+		{"suspension after fewer saves", "=a =b =mail ?go | ?go =pay ?end", "a b mail pay"},
+		{"suspension after a removed step", "=a =mail draft ?go | ?go =pay ?end", "a mail pay"},
+		{"suspension after an earlier save", "=a =b =mail ?go | =pay ?go ?end", "a b mail pay"},
+		{"added wait before the newest step", "=a =b one two ?go | =a one ?more", "a b"},
+		{"added wait before the newest wait", "=a pack =b ?go | ?more | =a ?more", "a b"},
+		{"new work is no suspension", "=a =b =mail ?go | ?go =pay charge .", "a b mail"},
 		{"completion", "=a =b =c ?go | =x", "a b c x"},
 	} {
 		if k, _ := deploy(t, c.handlers); strings.Join(k.shown, " ") != c.want {

@@ -16,7 +16,8 @@ type replayedSaves struct {
 	slot *slot // of the checkpoint
 	next *slot // the entry that followed the stored save, or nil
 
-	sawStored bool // one of the saves had the stored value
+	sawStored   bool // one of the saves had the stored value
+	afterNewest bool // the latest save followed the journal's newest step or wait
 }
 
 // storedNumber returns the number of the stored save within the run that made it. Without one, the revision has to do, although it also
@@ -25,13 +26,28 @@ func (r *replayedSaves) storedNumber() uint64 {
 	return cmp.Or(r.slot.entry().GetSaveNumber(), r.slot.entry().GetRevision())
 }
 
-// entryAfter returns the first loaded entry that the handler reached after the entry with a number was written, or nil. Checkpoints and
-// patch markers do not count, because a handler often reaches them long before the place where it wrote them.
+// isWork reports whether a slot has a step or wait that the handler has created. Checkpoints and patch markers do not count, because a
+// handler often reaches them long before the place where it wrote them.
+func (s *slot) isWork() bool {
+	return s.entry().GetPosition() != 0 && s.kind != pb.JournalEntry_checkpoint && s.kind != pb.JournalEntry_message && !s.isMarker()
+}
+
+// newestWork returns the step or wait that the handler created last, or nil.
+func newestWork(loaded []slot) (newest *slot) {
+	for i := range loaded {
+		if s := &loaded[i]; s.isWork() && s.entry().GetPosition() > newest.entry().GetPosition() {
+			newest = s
+		}
+	}
+	return newest
+}
+
+// entryAfter returns the first loaded step or wait that the handler reached after the entry with a number was written, or nil.
 func (j *Journal) entryAfter(number uint32) (first *slot) {
 	for i := range j.loaded {
 		s := &j.loaded[i]
 		position := s.entry().GetPosition()
-		if position > number && s.kind != pb.JournalEntry_checkpoint && !s.isMarker() && (first == nil || position < first.entry().GetPosition()) {
+		if position > number && s.isWork() && (first == nil || position < first.entry().GetPosition()) {
 			first = s
 		}
 	}
@@ -44,9 +60,20 @@ func (c *Checkpoint) caughtUp() bool {
 	r, j := c.replay, c.journal
 	stored := r.storedNumber()
 	counted := c.saveNumber >= stored || j.horizon > 0 // a handler that resumes from a cursor skips saves
-	passed := r.next == nil || r.next.reached || j.skips(r.next)
+	passed := j.hasPassed(r.next)
 	return stored <= 1 || r.sawStored && (counted || passed) || counted && passed
 }
+
+// isCurrent reports whether the latest save is the status of a handler that suspends now: the replay has passed the newest step or wait.
+// A deploy may have added that entry before the stored save, so an earlier save also needs the entry that followed the stored one. The
+// caller holds saving and mu.
+func (c *Checkpoint) isCurrent() bool {
+	r, j := c.replay, c.journal
+	return r.afterNewest || j.hasPassed(j.newest) && j.hasPassed(r.next)
+}
+
+// hasPassed reports whether the handler has reached or skips an entry. s may be nil, which counts as passed. The caller holds mu.
+func (j *Journal) hasPassed(s *slot) bool { return s == nil || s.reached || j.skips(s) }
 
 // skips reports whether an entry precedes a checkpoint from which the handler has resumed. The caller holds mu.
 func (j *Journal) skips(s *slot) bool { return s.entry().GetPosition() < j.horizon }
@@ -76,32 +103,41 @@ func (c *Checkpoint) hold(first, stopping bool) bool {
 	if first {
 		j.held = append(j.held, c)
 	}
-	r.sawStored = r.sawStored || bytes.Equal(c.latest, c.value)
+	r.sawStored, r.afterNewest = r.sawStored || bytes.Equal(c.latest, c.value), j.hasPassed(j.newest)
 	isNew := c.saveNumber > r.storedNumber() || j.working || stopping
 	return !isNew || !c.caughtUp()
 }
 
-// saveHeld writes the held values of the checkpoints with which the replay has caught up. If the handler has completed, it writes all.
-func (j *Journal) saveHeld(completed bool) error {
+// occasion is why held saves are written.
+type occasion uint8
+
+const (
+	atNewWork    occasion = iota // those with which the replay has caught up
+	atSuspension                 // also those that are current
+	atCompletion                 // all
+)
+
+// saveHeld writes the held saves that are due.
+func (j *Journal) saveHeld(at occasion) error {
 	j.mu.Lock()
 	held := slices.Clone(j.held)
 	j.working = true
 	j.mu.Unlock()
 	for _, c := range held {
-		if err := c.saveHeld(completed); err != nil {
+		if err := c.saveHeld(at); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *Checkpoint) saveHeld(completed bool) error {
+func (c *Checkpoint) saveHeld(at occasion) error {
 	c.saving.Lock()
 	defer c.saving.Unlock()
 	r, j := c.replay, c.journal
 	j.mu.Lock()
 	holds := r != nil && j.slots[c.key] == r.slot // another checkpoint may have forgotten this one
-	behind := holds && !completed && !c.caughtUp()
+	behind := holds && at != atCompletion && !c.caughtUp() && (at != atSuspension || !c.isCurrent())
 	if !behind {
 		c.replay, j.held = nil, slices.DeleteFunc(j.held, func(other *Checkpoint) bool { return other == c })
 	}

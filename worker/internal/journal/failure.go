@@ -155,7 +155,7 @@ func (j *Journal) beforeRecord(isNew bool) error {
 	if err := j.confirmWhere(func(f *failure) bool { return !f.ofStep() || f.ofRun && isNew }); err != nil {
 		return err
 	}
-	return j.saveHeld(false)
+	return j.saveHeld(atNewWork)
 }
 
 // beforeEntry is beforeRecord for an entry that must not be created after ctx is done.

@@ -95,6 +95,7 @@ type Journal struct {
 	mu         sync.Mutex // guards what follows, and all scopes and slots
 	slots      map[key]*slot
 	loaded     []slot // the entries that the attempt started with, by number
+	newest     *slot  // the last step or wait among them, or nil
 	iterations map[string]uint32
 	replay     replay
 	turns      turns

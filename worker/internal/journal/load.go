@@ -25,7 +25,7 @@ func (j *Journal) load() {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.loaded, j.slots, j.iterations = loaded, slots, iterations
+	j.loaded, j.newest, j.slots, j.iterations = loaded, newestWork(loaded), slots, iterations
 	j.running, j.waits = map[*stepCall]bool{}, map[*wait]bool{}
 	j.replay.barrier = j.firstFailure()
 	orderResults(loaded)

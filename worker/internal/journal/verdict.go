@@ -198,7 +198,11 @@ func (j *Journal) Finish(err error) {
 	}
 	switch v = j.Verdict(err); {
 	case v.Ending == Suspended, v.Ending == Cancelled, v.Ending == Returned && v.Err == nil:
-		err := j.saveHeld(v.Ending != Suspended) // an error becomes the verdict
+		at := atCompletion
+		if v.Ending == Suspended {
+			at = atSuspension
+		}
+		err := j.saveHeld(at) // an error becomes the verdict
 		j.keepOutcome(func() { _ = j.settle(nil, key{}) })
 		if err == nil {
 			j.reportMissed()

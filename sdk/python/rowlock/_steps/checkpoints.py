@@ -31,7 +31,7 @@ class CatchUp:
         self._replay, self._entry, self._recorded, self._saves = replay, entry, data, saves
         # The revision is only a substitute, because it also counts the saves of earlier runs.
         self._number = int(entry.get("save_number") or entry["revision"])
-        self._saved_recorded = False
+        self._saved_recorded = self._saved_after_newest = False
 
     def resume(self) -> bool:
         """Note that the handler reads the value. If it has saved nothing yet, it resumes from there: report whether it does."""
@@ -44,6 +44,7 @@ class CatchUp:
     def save(self, data: bytes) -> None:
         """Note a save."""
         self._saved_recorded |= data == self._recorded
+        self._saved_after_newest = self._replay.has_passed_newest()
 
     @property
     def is_ahead(self) -> bool:
@@ -54,9 +55,19 @@ class CatchUp:
         """Report whether two of three signs show that the replay has caught up. A deploy can falsify any one of them."""
         if self._number <= 1:  # there is no earlier save to repeat
             return True
-        replay, following = self._replay, self._replay.work_after(self._entry)
-        as_often = self._saves.number >= self._number or replay.horizon > 0
-        return self._saved_recorded + as_often + (following is None or replay.has_passed(following)) >= 2
+        as_often = self._saves.number >= self._number or self._replay.horizon > 0
+        return self._saved_recorded + as_often + self._has_passed_following() >= 2
+
+    def is_current(self) -> bool:
+        """Report whether the latest save is the status of a handler that suspends now: the replay has passed the newest entry.
+
+        A deploy may have added that entry before the recorded save, so an earlier save also needs the entry that followed it.
+        """
+        return self._saved_after_newest or (self._replay.has_passed_newest() and self._has_passed_following())
+
+    def _has_passed_following(self) -> bool:
+        following = self._replay.work_after(self._entry)
+        return following is None or self._replay.has_passed(following)
 
 
 class HeldSave(NamedTuple):

@@ -167,9 +167,13 @@ class Journal(JournalState):
         self.began = True
         yield from self._flush()
 
-    def _flush(self, completed: bool = False) -> Operation[None]:
+    def _flush(self, completed: bool = False, suspended: bool = False) -> Operation[None]:
         with self.lock:
-            held = [self.held.pop(name) for name, save in list(self.held.items()) if completed or save.catch_up.is_done()]
+            held = [
+                self.held.pop(name)
+                for name, save in list(self.held.items())
+                if completed or save.catch_up.is_done() or (suspended and save.catch_up.is_current())
+            ]
             known = {key: self.entries[key] for key in self._withdrawn if key in self.entries}
             self._withdrawn.difference_update(known)
             live = {key: e | {"state": "cancelled"} for key, e in known.items() if e["state"] in ("pending", "done")}
@@ -387,7 +391,7 @@ class Journal(JournalState):
             self.suspension = None  # the handler was only waiting for its threads before raising this
         broken = self.broken
         if ends_well := self.suspension is not None or (broken is None and (error is None or self.is_cancellation(error))):
-            yield from self._flush(completed=self.suspension is None)
+            yield from self._flush(completed=self.suspension is None, suspended=self.suspension is not None)
             yield from self._note_missed()
         with suppress(Exception):  # nothing depends on these failures yet, so the next attempt may run their steps
             if ends_well:

@@ -103,6 +103,10 @@ class Replay:
         index = bisect.bisect_right(self._work, checkpoint["number"], key=itemgetter("position"))
         return self._work[index] if index < len(self._work) else None
 
+    def has_passed_newest(self) -> bool:
+        """Report whether the handler has passed the step or wait that earlier attempts created last, if there is one."""
+        return not self._work or self.has_passed(self._work[-1])
+
     def pass_barrier(self) -> Operation[None]:
         """Wait until the handler has reacted to the recorded failures as it did before, which may cancel the caller."""
         if (barrier := self._barrier) is not None:

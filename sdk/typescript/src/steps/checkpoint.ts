@@ -42,8 +42,12 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
     };
     const hold = (value: Uint8Array, number: number, held: ReplayedSaves): void => {
       current = decodeRecorded(value);
-      if (!isSame(sent, value))
-        heldSaves.set(name, { hasCaughtUp: () => held.hasCaughtUp, write: () => write(value, number) });
+      if (isSame(sent, value)) return;
+      heldSaves.set(name, {
+        hasCaughtUp: () => held.hasCaughtUp,
+        isCurrent: () => held.isCurrent,
+        write: () => write(value, number),
+      });
     };
     const save: Checkpoint<unknown>["save"] = async (next, options = {}) => {
       checkSave(options, console);
@@ -93,6 +97,7 @@ class ReplayedSaves {
   /** The number of the stored save within the run that made it. */
   readonly storedNumber: number;
   #hasSavedStored = false;
+  #hasSavedAfterNewest = false;
   readonly #next: Entry | undefined;
 
   constructor(
@@ -108,6 +113,7 @@ class ReplayedSaves {
 
   add(value: Uint8Array): void {
     this.#hasSavedStored ||= isSame(this.stored, value);
+    this.#hasSavedAfterNewest = this.replay.hasPassedNewest;
   }
 
   /** Whether the replay has passed the stored save. A deploy can falsify any one of the three signs, so two decide. */
@@ -116,9 +122,21 @@ class ReplayedSaves {
     const signs = [
       this.#hasSavedStored,
       this.saves.number >= this.storedNumber || this.replay.isResumed,
-      !this.#next || this.replay.hasPassed(this.#next),
+      this.#hasPassedNext,
     ];
     return signs.filter(Boolean).length >= 2;
+  }
+
+  /**
+   * Whether the last save is the status of a handler that suspends now: the replay has passed the newest step or wait. A deploy may have
+   * added that entry before the stored save, so an earlier save also needs the entry that followed the stored one.
+   */
+  get isCurrent(): boolean {
+    return this.#hasSavedAfterNewest || (this.replay.hasPassedNewest && this.#hasPassedNext);
+  }
+
+  get #hasPassedNext(): boolean {
+    return !this.#next || this.replay.hasPassed(this.#next);
   }
 
   /** Reports whether the last save is known to be new. */

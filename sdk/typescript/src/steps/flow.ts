@@ -219,7 +219,7 @@ export class Flow {
     this.hasStarted = true;
     if (failures.open.size > 0) this.#precede(() => failures.record());
     if (isNew && journal.unconfirmed.size > 0) this.#precede(() => journal.confirm([...journal.unconfirmed]));
-    const saves = this.heldSaves.size > 0 ? this.#takeSaves(false) : [];
+    const saves = this.heldSaves.size > 0 ? this.#takeSaves() : [];
     if (saves.length > 0) this.#precede(() => Promise.all(saves.map((save) => save.write())));
     return this.#preparation;
   }
@@ -326,7 +326,9 @@ export class Flow {
     try {
       await failures.close(hasFailed ? thrown : undefined);
       const isComplete = !(this.#interruption || hasFailed || journal.problem);
-      if (isSuspended || isComplete) await Promise.all(this.#takeSaves(isComplete).map((save) => save.write()));
+      // The last values of a complete handler are always right.
+      const isDue = (save: HeldSave): boolean => isComplete || save.isCurrent();
+      if (isSuspended || isComplete) await Promise.all(this.#takeSaves(isDue).map((save) => save.write()));
     } catch (e) {
       // Other errors are the journal's problem. A task that has completed does not need the record.
       if (e instanceof Postponed && (this.#interruption || hasFailed)) return this.#outcomeOf(e);
@@ -354,9 +356,9 @@ export class Flow {
     this.#preparation = done;
   }
 
-  /** Removes and returns the held saves that cannot take a checkpoint back. The last values of a complete handler are always right. */
-  #takeSaves(isComplete: boolean): HeldSave[] {
-    const due = [...this.heldSaves].filter(([, save]) => isComplete || save.hasCaughtUp());
+  /** Removes and returns the held saves with which the replay has caught up, and those that `isDue` selects. */
+  #takeSaves(isDue?: (save: HeldSave) => boolean): HeldSave[] {
+    const due = [...this.heldSaves].filter(([, save]) => isDue?.(save) || save.hasCaughtUp());
     for (const [name] of due) this.heldSaves.delete(name);
     return due.map(([, save]) => save);
   }

@@ -7,6 +7,8 @@ export const MAX_MISSED = 10;
 export interface HeldSave {
   /** Reports whether the replay has passed the stored save, so that this one is not older. */
   hasCaughtUp(): boolean;
+  /** Reports whether this save is the status of a handler that suspends now. */
+  isCurrent(): boolean;
   write(): Promise<void>;
 }
 
@@ -17,11 +19,22 @@ export class Replay {
   readonly #unreached = new Map<number, Entry>();
   /** The handler continues from a checkpoint, so it skips the entries with lower positions. */
   #horizon = 0;
+  /** The step or wait that earlier attempts created last. */
+  #newest: Entry | undefined;
 
   /** Takes the entries that the attempt starts with. */
   load(entries: readonly Entry[]): void {
     this.#entries = entries;
-    for (const e of entries) if (e.position && e.kind !== "message") this.#unreached.set(e.number, e);
+    for (const e of entries) {
+      if (!e.position || e.kind === "message") continue;
+      this.#unreached.set(e.number, e);
+      if (isWork(e) && e.position > (this.#newest?.position ?? 0)) this.#newest = e;
+    }
+  }
+
+  /** Whether the handler has passed the newest step or wait, if there is one. */
+  get hasPassedNewest(): boolean {
+    return !this.#newest || this.hasPassed(this.#newest);
   }
 
   /** Whether the handler has yet to reach an entry. */
@@ -57,7 +70,7 @@ export class Replay {
   after(checkpoint: Entry): Entry | undefined {
     let first: Entry | undefined;
     for (const e of this.#entries) {
-      if (positionOf(e) <= checkpoint.number || e.kind === "checkpoint" || isMarker(e)) continue;
+      if (positionOf(e) <= checkpoint.number || !isWork(e)) continue;
       if (!first || positionOf(e) < positionOf(first)) first = e;
     }
     return first;
@@ -70,6 +83,10 @@ export class Replay {
       .sort((a, b) => positionOf(a) - positionOf(b))
       .map((e) => e.name);
   }
+}
+
+function isWork(entry: Entry): boolean {
+  return entry.kind !== "checkpoint" && !isMarker(entry);
 }
 
 function positionOf({ position = 0 }: Entry): number {
