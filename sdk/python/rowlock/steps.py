@@ -254,7 +254,7 @@ class Cursor(Generic[T]):
         It keeps this checkpoint, and loses no signal or message that the handler has not read.
 
         A handler that does not read the recorded value repeats its saves in a replay. They stay in memory until the replay has
-        caught up with the recorded value, or the handler completes, so that a replay does not take the checkpoint back.
+        caught up with the recorded value, suspends after the newest step or wait, or completes. The value thus does not go back.
         """
         journal = _blocking(self._journal)
         if _django.open_transactions():
