@@ -21,7 +21,8 @@ export function Stored({ base64, what, owner }: Props) {
   if (isEncrypted(base64))
     return (
       <p class="faint">
-        The {what} is encrypted. To read it, run <code>rowlock task {what === "value" ? "steps" : "get"}</code> with <code>--payload-keys</code>.
+        The {what} is encrypted. To read it, run <code>rowlock task {what === "value" ? "steps" : "get"}</code> with{" "}
+        <code>--payload-keys</code>.
       </p>
     );
   if (text !== null) return <Text key={base64} text={text} base64={base64} what={what} owner={owner} />;
