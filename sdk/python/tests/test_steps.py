@@ -164,20 +164,20 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
             return values[kind]
 
         @task
-        def agent(kind: str):
+        def calls_a_tool(kind: str):
             try:
                 return steps.run("tool", tool, kind)
             except Exception:
                 return "the tool failed"
 
         @task
-        async def racing(kind: str):
+        async def races_a_tool(kind: str):
             call = await steps.acandidate("tool", tool, kind)
             await steps.afirst("race", [call, await steps.atimer("late", "1h")])
             return await call.aresult()
 
-        self.start(agent, racing)
-        for handler, kind in ((agent, "large"), (agent, "unencodable"), (racing, "large")):
+        self.start(calls_a_tool, races_a_tool)
+        for handler, kind in ((calls_a_tool, "large"), (calls_a_tool, "unencodable"), (races_a_tool, "large")):
             runs.clear()
             self.until(ident := self.begin(handler, kind), "failed")
             self.client.retry(ident)
@@ -187,12 +187,12 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
 
     def test_a_queue_keeps_the_step_values_of_finished_tasks(self):
         @task
-        def agent():
+        def answers_at_length():
             steps.run("answer", lambda: "x" * 400)
 
-        self.result(dropped := self.begin(agent))
+        self.result(dropped := self.begin(answers_at_length))
         self.client.queues.set(self.client.get(dropped).queue, keep_step_values=True)
-        self.result(kept := self.begin(agent))
+        self.result(kept := self.begin(answers_at_length))
         self.assertEqual(self.client.steps(kept)[0].decode(), "x" * 400)
         self.assertRaisesRegex(ValueError, "keep_step_values", self.client.steps(dropped)[0].decode)
 
