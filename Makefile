@@ -212,7 +212,7 @@ test-packages: ## Install the Debian packages that the tests of .ci/run need (as
 setup-go: build $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
 	for module in . test/outbox; do go mod download -C $$module; done
 	@go mod tidy -diff >/dev/null || true # fetches what `make verify` needs, which reports the difference
-setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
+setup-other: test-packages web/node_modules examples/agent/typescript/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 	@.ci/sdk-setup $(TOOLS)
 
 .PHONY: race-note
@@ -331,7 +331,7 @@ python: sdk-lint python-test python-newest-test python-package-test ## Lint, typ
 typescript: sdk-lint typescript-test typescript-package-test ## Lint, type-check, test and package the TypeScript SDK
 
 .PHONY: sdk-lint
-sdk-lint: ## Lint the Python and TypeScript SDKs, and check the Python types
+sdk-lint: examples/agent/typescript/node_modules ## Lint the Python and TypeScript SDKs, and check the Python types
 	@.ci/sdk-lint $(TOOLS)
 
 .PHONY: python-test python-newest-test
@@ -386,6 +386,18 @@ behavior-setup: build
 steps-test: examples-test
 examples-test: build ## Run the programs in examples/; those with durable steps while workers and the leader are killed
 	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -tags examples -run 'Examples?$$' ./test/e2e
+
+examples/agent/typescript/node_modules: examples/agent/typescript/package-lock.json
+	cd examples/agent/typescript && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
+	@touch $@
+
+.PHONY: agent-example-test
+agent-example-test: build web/node_modules examples/agent/typescript/node_modules ## Test examples/agent in Chromium, in Python and TypeScript, while its worker and the leader are killed
+	@.ci/packages chromium
+	@.ci/sdk-setup $(TOOLS) agent
+	cd examples/agent/python && MYPYPATH=$(CURDIR)/sdk/python $(TOOLS)/python-agent/bin/mypy --strict --follow-imports silent --cache-dir $(TOOLS)/mypy-agent .
+	cd test/web && ROWLOCK_TEST_BINARY=$(CURDIR)/bin/rowlock ROWLOCK_TEST_PYTHON=$(TOOLS)/python-agent/bin/python \
+	  $(GO_TEST) -timeout 30m -tags examples -run '^TestAgentExample' .
 
 .PHONY: verify
 verify: $(addprefix $(TOOLS)/,buf helm-docs protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) web/node_modules ## Check that generated code is current, go.mod is tidy and code is formatted

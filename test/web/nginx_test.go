@@ -108,14 +108,19 @@ func runProxy(t *testing.T, addr, name string, args ...string) *process.Process 
 	p, err := process.Start(findProxy(t, name), process.Options{Args: args})
 	must(t, err)
 	t.Cleanup(func() { must(t, p.Kill()) })
-	eventually.Within(t, waitTimeout, name+" listens", func() bool {
+	awaitListening(t, p, addr)
+	return p
+}
+
+func awaitListening(t *testing.T, p *process.Process, addr string) {
+	t.Helper()
+	eventually.Within(t, waitTimeout, "a process listens on "+addr, func() bool {
 		if exited(p) {
-			t.Fatalf("%s did not start:\n%s", name, p.Stderr)
+			t.Fatalf("the process for %s did not start:\n%s", addr, p.Stderr)
 		}
 		conn, err := net.Dial("tcp", addr)
 		return err == nil && conn.Close() == nil
 	})
-	return p
 }
 
 func exited(p *process.Process) bool {

@@ -1,0 +1,373 @@
+//go:build examples
+
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
+)
+
+// TestAgentExampleSurvivesKillsAndIsRerun kills the worker and then the leader during an answer. An operator then reads the finished chat, and
+// reruns it from its third step.
+func TestAgentExampleSurvivesKillsAndIsRerun(t *testing.T) {
+	inEachLanguage(t, 3, func(t *testing.T, s *chatSite) {
+		question := "one two three four" + strings.Repeat(" and more", 25) // its answer is too large to be kept by default
+		answer := func(number int) string { return fmt.Sprintf("Answer %d. You said: %s", number, question) }
+		worker := s.startWorker(t)
+		s.control(t, `{"pause_after": 6}`)
+		s.say(t, question)
+		s.previews(t, "Answer 1. You said: one two")
+
+		must(t, worker.Kill())
+		s.startWorker(t)
+		s.previews(t, "Answer 2. You said: one two")
+
+		leader, err := s.cluster.Leader(t.Context(), s.cluster.AddrList())
+		must(t, err)
+		must(t, s.cluster.Node(leader).Kill())
+		s.control(t, `{"pause_after": 8}`)
+		s.until(t, "more of the answer", `/^Answer \d+\. You said: one two three four$/.test(document.getElementById("preview").textContent)`)
+		s.control(t, `{"pause_after": null}`)
+		s.until(t, "a recorded answer", `document.querySelector("#messages .assistant")`)
+		calls := len(s.model(t).Requests) // 2, unless the election outlasted the worker's session
+		s.shows(t, question, answer(calls))
+		s.say(t, "/end")
+		s.see(t, "This chat has ended (completed).")
+		s.shows(t, question, answer(calls))
+
+		id := s.chatID(t)
+		var listed []struct {
+			Name         string
+			ValueOmitted bool `json:"value_omitted"`
+		}
+		must(t, json.Unmarshal([]byte(s.cli(t, "task", "steps", id, "-o", "json")), &listed))
+		if len(listed) < 7 {
+			t.Errorf("got the entries %v, want at least 7", listed)
+		}
+		for _, entry := range listed {
+			if entry.ValueOmitted {
+				t.Errorf("the value of %s was not kept", entry.Name)
+			}
+		}
+		journal := s.journal(t, id)
+		if got := journal[3]; got.Name != "turn/0/0/model" || !strings.Contains(string(got.Value), answer(calls)) || got.ValueBytes <= 256 {
+			t.Fatalf("got the entry %s with %s, want the model's answer, of more than 256 bytes", got.Name, got.Value)
+		}
+
+		retried := regexp.MustCompile(`\b[0-9A-Z]{13}\b`).FindAllString(s.cli(t, "task", "retry", id, "--from-step", journal[2].Name), -1)
+		s.do(t, chromedp.Navigate(s.url+"/?chat="+retried[len(retried)-1]))
+		s.see(t, "This chat has ended (completed).")
+		s.shows(t, question, answer(calls+1))
+	})
+}
+
+func TestAgentExampleAsksForApproval(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		worker := s.startWorker(t)
+		s.say(t, "refund 7")
+		s.see(t, `Run refund with {"order": 7}?`)
+		s.click(t, "Reject")
+		s.see(t, "Answer 2. The tool said: The user rejected the call.")
+
+		s.say(t, "refund 8")
+		s.see(t, `Run refund with {"order": 8}?`)
+		// A late approval of the first refund does not approve the second.
+		s.post(t, "approval", `{"call": "turn/0/0/call_1", "approved": true}`)
+		s.click(t, "Reject")
+		s.see(t, "Answer 4. The tool said: The user rejected the call.")
+
+		s.say(t, "refund 9")
+		s.see(t, `Run refund with {"order": 9}?`)
+		s.click(t, "Approve")
+		s.see(t, "Answer 6. The tool said: Refunded order 9.")
+		s.say(t, "list many orders")
+		s.see(t, "Answer 8. The tool said: The arguments are invalid.")
+		got := regexp.MustCompile(`refund of .*`).FindAllString(worker.Stdout.String(), -1)
+		if want := []string{"refund of order 9 with key " + s.chatID(t) + "/turn/2/0/call_5"}; !slices.Equal(got, want) {
+			t.Errorf("got the refunds %q, want %q", got, want)
+		}
+		s.quiet(t)
+	})
+}
+
+func TestAgentExampleStopsAnAnswerAndContinues(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.control(t, `{"pause_after": 3}`)
+		s.say(t, "first")
+		s.previews(t, "Answer 1. You")
+		s.click(t, "Stop")
+		s.shows(t, "first", "(Stopped.)")
+		eventually.Within(t, waitTimeout, "the worker closes its request", func() bool { return s.model(t).Abandoned == 1 })
+
+		s.control(t, `{"pause_after": null}`)
+		s.say(t, "second")
+		s.shows(t, "first", "(Stopped.)", "second", "Answer 2. You said: second")
+
+		s.post(t, "stop", `{"turn": 1}`) // too late
+		s.say(t, "third")
+		s.see(t, "Answer 3. You said: third")
+		s.quiet(t)
+	})
+}
+
+func TestAgentExampleForgetsStepsButNotTheTranscript(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		var transcript []string
+		for turn := range 11 {
+			text := fmt.Sprint("message ", turn)
+			s.say(t, text)
+			transcript = append(transcript, text, fmt.Sprintf("Answer %d. You said: %s", turn+1, text))
+			s.shows(t, transcript...)
+		}
+		var sent []string
+		for _, message := range s.model(t).Requests[10].Messages {
+			sent = append(sent, message.Content)
+		}
+		if want := transcript[:21]; !slices.Equal(sent, want) {
+			t.Errorf("the model got %q, want %q", sent, want)
+		}
+		for _, entry := range s.journal(t, s.chatID(t)) {
+			if !strings.HasPrefix(entry.Name, "turn/10/") && entry.Name != "turn/11/message" {
+				t.Errorf("the entry %s was not forgotten", entry.Name)
+			}
+		}
+
+		for turn := 11; turn < 26; turn++ {
+			s.say(t, fmt.Sprint(turn, strings.Repeat("x", 3990)))
+			s.see(t, fmt.Sprintf("Answer %d. You said: %d", turn+1, turn))
+		}
+		if got := s.model(t).Requests[25].Messages; len(got) != 23 || !strings.HasPrefix(got[0].Content, "14x") {
+			t.Errorf("the model got %d messages from %.10q, want the 11 turns that fit, from 14, and the new message", len(got), got[0].Content)
+		}
+	})
+}
+
+func TestAgentExamplePageReloadsDuringAnAnswer(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.control(t, `{"pause_after": 6}`)
+		text := "<b>é</b>\n\n" + hostile
+		s.say(t, "hello")
+		s.shows(t, "hello", "Answer 1. You said: hello")
+		// The field cannot hold line breaks, which separate server-sent events.
+		s.post(t, "message", `{"text": `+quote(text)+`}`)
+		s.previews(t, "Answer 2. You said: <b>é</b>\n\n<img")
+		s.do(t, chromedp.Reload())
+		s.previews(t, "Answer 2. You said: <b>é</b>\n\n<img")
+		s.control(t, `{"pause_after": 7}`)
+		s.previews(t, "Answer 2. You said: <b>é</b>\n\n<img src=x")
+		s.control(t, `{"pause_after": null}`)
+		s.shows(t, "hello", "Answer 1. You said: hello", text, "Answer 2. You said: "+text)
+		s.accessible(t)
+		s.quiet(t)
+	})
+}
+
+func TestAgentExampleRefusesAnotherUsersChat(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		_, created := fetchAs(t, "ada", "POST", s.url+"/chats", "{}")
+		var chat struct{ ID string }
+		must(t, json.Unmarshal([]byte(created), &chat))
+		info, err := s.client.Get(t.Context(), chat.ID)
+		must(t, err)
+		other := strings.TrimSpace(s.cli(t, "enqueue", "billing", "--label", "owner="+info.Labels["owner"]))
+		routes := []struct{ method, path, body string }{
+			{"GET", "/events", ""},
+			{"POST", "/message", `{"text": "hello"}`},
+			{"POST", "/approval", `{"call": "turn/0/0/call_1", "approved": true}`},
+			{"POST", "/stop", `{"turn": 0}`},
+		}
+		expect := func(session, id string, want int) {
+			t.Helper()
+			for _, route := range routes {
+				if got, text := fetchAs(t, session, route.method, s.url+"/chats/"+id+route.path, route.body); got != want {
+					t.Errorf("%s of task %s as %q: got status %d (%s), want %d", route.path, id, session, got, text, want)
+				}
+			}
+		}
+		expect("bob", chat.ID, http.StatusNotFound)
+		expect("", chat.ID, http.StatusUnauthorized)
+		expect("ada", other, http.StatusNotFound)
+		expect("ada", "00000000ZZZZZ", http.StatusNotFound)
+		for _, route := range routes[1:] {
+			for _, body := range []string{"{", "{}", `{"text": "", "call": "a", "approved": "no", "turn": "a"}`} {
+				if got, _ := fetchAs(t, "ada", route.method, s.url+"/chats/"+chat.ID+route.path, body); got != http.StatusBadRequest {
+					t.Errorf("%s with %s: got status %d, want 400", route.path, body, got)
+				}
+			}
+		}
+		if got := s.journal(t, chat.ID); len(got) != 0 {
+			t.Errorf("refused requests left the entries %+v, want none", got)
+		}
+		s.do(t, chromedp.Navigate(s.url+"/?chat="+chat.ID))
+		s.see(t, "This chat is not available.")
+
+		expect("ada", chat.ID, http.StatusOK)
+		s.cli(t, "task", "cancel", chat.ID)
+		routes = routes[1:2]
+		expect("ada", chat.ID, http.StatusConflict)
+	})
+}
+
+func TestAgentExampleStoresALargeToolResultElsewhere(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.say(t, "list 100000 orders")
+		s.see(t, "Answer 2. The tool said: The result is in the file ")
+		name := regexp.MustCompile(`[0-9a-f]{64}`).FindString(s.text())
+		data, err := os.ReadFile(filepath.Join(s.files, name))
+		must(t, err)
+		var orders []struct{ Order int }
+		must(t, json.Unmarshal(data, &orders))
+		if len(orders) != 100000 || len(data) < 3<<20 {
+			t.Errorf("the file has %d orders in %d bytes, want 100000 in at least 3 MiB", len(orders), len(data))
+		}
+	})
+}
+
+// TestAgentExamplePatchAppliesFromTheNextTurn deploys the example over a version without the step "audit", while a turn waits for an approval.
+func TestAgentExamplePatchAppliesFromTheNextTurn(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		current := s.source
+		s.source = withoutAudit(t, current)
+		old := s.startWorker(t)
+		s.say(t, "refund 7")
+		s.see(t, "Run refund")
+		must(t, old.Kill())
+
+		s.source = current
+		worker := s.startWorker(t)
+		s.click(t, "Approve")
+		s.see(t, "Answer 2. The tool said: Refunded order 7.")
+		var want []string
+		for turn := 1; turn < 7; turn++ { // the steps are forgotten after the fifth turn
+			s.say(t, strings.Repeat("x", turn))
+			s.see(t, fmt.Sprintf("Answer %d. You said: x", turn+2))
+			want = append(want, fmt.Sprintf("audit: a message of %d characters", turn))
+		}
+		audits := func() []string { return regexp.MustCompile(`audit: .*`).FindAllString(worker.Stdout.String(), -1) }
+		eventually.Within(t, waitTimeout, "the last audit", func() bool { return slices.Contains(audits(), want[5]) })
+		if got := audits(); !slices.Equal(got, want) {
+			t.Errorf("got the audits %q, want %q", got, want)
+		}
+	})
+}
+
+// withoutAudit returns a directory that is like source, except that its handler lacks the patch and its step.
+func withoutAudit(t *testing.T, source string) string {
+	t.Helper()
+	dir := t.TempDir()
+	entries, err := os.ReadDir(source)
+	must(t, err)
+	for _, entry := range entries {
+		from, to := filepath.Join(source, entry.Name()), filepath.Join(dir, entry.Name())
+		if entry.IsDir() {
+			must(t, os.Symlink(from, to))
+			continue
+		}
+		text, err := os.ReadFile(from)
+		must(t, err)
+		must(t, os.WriteFile(to, regexp.MustCompile(`.*\}/audit.*\n`).ReplaceAll(text, nil), 0o600))
+	}
+	return dir
+}
+
+func TestAgentExampleHoldsAllChatsAfterA429(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.control(t, `{"status": 429, "retry_after": "3600"}`)
+		s.say(t, "first")
+		var hold *client.Hold
+		eventually.Within(t, waitTimeout, "a hold", func() bool {
+			page, err := s.client.Queues().Keys(t.Context(), "model", client.KeyQuery{Only: "held"})
+			must(t, err)
+			for _, key := range page.Keys {
+				hold = key.Hold
+			}
+			return hold != nil
+		})
+		if got := hold.Until.Sub(hold.SetAt).Round(time.Minute); got != time.Hour {
+			t.Errorf("the hold lasts %v, want the hour of Retry-After", got)
+		}
+		s.control(t, `{"status": 200}`)
+		s.do(t, chromedp.Navigate(s.url))
+		s.say(t, "second")
+		s.awaitExplanation(t, s.chatID(t), "429")
+		if got := len(s.model(t).Requests); got != 1 {
+			t.Errorf("the model got %d requests, want 1", got)
+		}
+		s.cli(t, "queue", "lift", "model", "--no-fair-key")
+		s.see(t, "You said: second")
+	})
+}
+
+func TestAgentExampleRateLimitCountsEachRequest(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		limitedAfter := func(want int) {
+			t.Helper()
+			eventually.Within(t, waitTimeout, "the permitted requests", func() bool { return len(s.model(t).Requests) >= want })
+			s.awaitExplanation(t, s.chatID(t), "queue_rate")
+			if got := len(s.model(t).Requests); got != want {
+				t.Errorf("the model got %d requests, want %d", got, want)
+			}
+			s.control(t, `{"status": 200}`)
+			s.cli(t, "queue", "set", "model", "--rate", "none")
+		}
+		s.startWorker(t)
+		s.cli(t, "queue", "set", "model", "--rate", "1/h", "--rate-burst", "1")
+		s.say(t, "list 1 order") // needs two requests
+		limitedAfter(1)
+		s.see(t, "Answer 2. The tool said: [")
+
+		s.cli(t, "queue", "set", "model", "--rate", "1/h", "--rate-burst", "1")
+		s.control(t, `{"status": 500}`)
+		s.say(t, "hello") // needs a retry
+		limitedAfter(3)
+		s.see(t, "Answer 4. You said: hello")
+	})
+}
+
+func TestAgentExampleContinuesAfterTheModelFails(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.control(t, `{"status": 500}`)
+		s.say(t, "first")
+		s.shows(t, "first", "(The model is not available.)")
+		s.control(t, `{"status": 200}`)
+		s.say(t, "second")
+		s.shows(t, "first", "(The model is not available.)", "second", "Answer 4. You said: second")
+	})
+}
+
+func TestAgentExampleUsesTheVendorsKeyOnlyWithItsURL(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		worker := s.startWorker(t)
+		s.say(t, "first")
+		s.see(t, "Answer 1. You said: first")
+		must(t, worker.Kill())
+		s.env = append(s.env, "OPENAI_BASE_URL="+s.modelURL+"/v1")
+		s.startWorker(t)
+		s.say(t, "second")
+		s.see(t, "Answer 2. You said: second")
+		for i, want := range []string{"Bearer none", "Bearer the-vendors-key"} {
+			if got := s.model(t).Requests[i].Authorization; got != want {
+				t.Errorf("request %d: got the authorization %q, want %q", i+1, got, want)
+			}
+		}
+	})
+}
