@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -107,6 +108,9 @@ func (c *Client) pollResult(ctx context.Context, req *rowlockv1.ReadStreamReques
 	if i := slices.IndexFunc(all, func(s Step) bool { return s.Kind == "step" && s.Name == req.GetStep() }); i >= 0 {
 		s = all[i]
 	}
+	retried := slices.ContainsFunc(all, func(e Step) bool {
+		return e.Kind == "sleep" && e.Name == s.Name+protocol.RetrySuffix && (e.Backoff == nil || *e.Backoff)
+	})
 	none := func(reason, why string) error {
 		return &Error{Code: codes.FailedPrecondition, Reason: reason, Message: fmt.Sprintf("step %q of task %s has no result: %s", req.GetStep(), t.ID, why)}
 	}
@@ -118,7 +122,7 @@ func (c *Client) pollResult(ctx context.Context, req *rowlockv1.ReadStreamReques
 		return &rowlockv1.ReadStreamResponse{Events: []*rowlockv1.StreamEvent{result}}, nil
 	case s.State == "cancelled":
 		return nil, none("step_cancelled", "the task's cancellation has interrupted it")
-	case s.State == "failed" && s.Attempt == 0 && !s.Reopened && (!s.Provisional || s.ByOperator):
+	case s.State == "failed" && !retried && !s.Reopened && (!s.Provisional || s.ByOperator):
 		return nil, none("step_failed", "it has failed: "+s.Error)
 	case t.State.Ended():
 		return nil, none("task_ended", "the task has ended as "+string(t.State))
