@@ -179,9 +179,8 @@ func TestStreamWaitsForRetries(t *testing.T) {
 
 		id, l = m.enqueue(some(1, "q")...)[0], m.leaseNext(session)
 		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "answer (retry)", Seconds: 3600},
-			&pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "answer", Error: "busy", Attempt: 1},
-			&pb.JournalWrite{Kind: pb.JournalEntry_signal, Name: "keeps the task suspended"})
-		m.suspendAll(l)
+			&pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "answer", Error: "busy", Attempt: 1})
+		m.releaseLease(l) // the task stays pending, so no event wakes the reader
 		m.readStream(id, "").wokenBy(m, func() {
 			m.must(m.steps().CompleteStep(m.ctx(), &pb.CompleteStepRequest{TaskId: id, Name: "answer", Result: []byte("!")}))
 		}, "[result!]")
