@@ -206,6 +206,12 @@ func TestStreamKeepsResultBriefly(t *testing.T) {
 		time.Sleep(16 * time.Second)
 		first.expect("step_forgotten")
 		m.expectCall("GET", "/v1/tasks/"+id+"/stream?step=answer", "", "value_omitted", "queue set --keep-step-values")
+
+		m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "kept", Settings: &pb.QueueSettings{KeepStepValues: true}}))
+		id, l = m.enqueue(some(1, "kept")...)[0], m.leaseNext(m.session("kept"))
+		m.record(l, stepOf("answer", []byte(strings.Repeat("3", 300))))
+		m.completeWith(l, nil)
+		m.readStream(id, "[result33333333]")
 	})
 }
 
