@@ -19,6 +19,9 @@ func NamesBackoff(kind EntryKind, name string) bool {
 	return kind == EntrySleep && strings.HasSuffix(name, protocol.RetrySuffix)
 }
 
+// BackoffName returns the name of the sleep between the attempts of a step.
+func BackoffName(step string) string { return step + protocol.RetrySuffix }
+
 // BackoffOf reports whether the entry is the backoff of a step.
 func (e *JournalEntry) BackoffOf(step string) bool {
 	return e.Kind == EntrySleep && !e.PlainSleep && e.Name == step+protocol.RetrySuffix

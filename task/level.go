@@ -258,6 +258,8 @@ const (
 	LevelFailureStreaks uint32 = protocol.LevelFailureStreaks
 	// levelStepValues introduces QueueSettings.KeepStepValues and ReopenAlways.
 	levelStepValues uint32 = protocol.LevelStepValues
+	// LevelStreams: every member can serve the streams of steps. They do not affect Apply.
+	LevelStreams uint32 = protocol.LevelStreams
 	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
 	LevelEnqueuer = level10
 )

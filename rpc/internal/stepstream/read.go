@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -111,7 +110,7 @@ func (r *reader) state(ctx context.Context, stale bool) (*stepState, error) {
 		s.task, s.iteration = t.State, iterationOf(&page, r.step)
 		for i := range page.Entries {
 			e := &page.Entries[i]
-			if s.backoff = s.backoff || r.isBackoff(e); e.Kind == task.EntryStep && e.Name == r.step {
+			if s.backoff = s.backoff || e.BackoffOf(r.step); e.Kind == task.EntryStep && e.Name == r.step {
 				s.entry = *e
 			}
 		}
@@ -126,17 +125,13 @@ func (r *reader) liveState(v *raftfsm.View, s *stepState) error {
 	}
 	e, _ := v.NamedEntry(r.id, task.EntryStep, r.step)
 	if e.State == task.EntryFailed {
-		sleep, _ := v.NamedEntry(r.id, task.EntrySleep, r.step+protocol.RetrySuffix)
-		s.backoff = r.isBackoff(&sleep)
+		sleep, _ := v.NamedEntry(r.id, task.EntrySleep, task.BackoffName(r.step))
+		s.backoff = sleep.BackoffOf(r.step)
 	}
 	found := []task.JournalEntry{e}
 	err := v.JournalValues(r.id, found)
 	s.entry = found[0]
 	return err
-}
-
-func (r *reader) isBackoff(e *task.JournalEntry) bool {
-	return e.Kind == task.EntrySleep && !e.PlainSleep && e.Name == r.step+protocol.RetrySuffix
 }
 
 // advance adds the events that follow the reader's position. It reads the table after the state, so it finds any result that the state has

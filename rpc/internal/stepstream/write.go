@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -54,7 +53,7 @@ func New(n node.Reader, w *watch.Service) *Service {
 
 var (
 	errLevel = fault.New(codes.FailedPrecondition, "feature_level",
-		"the streams of steps require feature level %d: finish upgrading all members", protocol.LevelStreams)
+		"the streams of steps require feature level %d: finish upgrading all members", task.LevelStreams)
 	errNoOutput = fault.New(codes.FailedPrecondition, "no_output", "the leader is not storing task output: it is disabled, or the disk is nearly full")
 	errStreams  = fault.New(codes.ResourceExhausted, "too_many_streams", "too many steps are streaming (limit %d)", maxStreams)
 	errFull     = fault.New(codes.ResourceExhausted, "stream_full", "the step has streamed too much text (limit %d MiB)", maxRunBytes>>20)
@@ -131,7 +130,7 @@ func admit(v *raftfsm.View, p *permit.Permit, id task.ID, token uint64) error {
 	if _, current, held := v.LeaseOf(id); !held || current != token {
 		return &fault.Task{ID: id, Code: task.StaleToken}
 	}
-	if v.FeatureLevel() < protocol.LevelStreams {
+	if v.FeatureLevel() < task.LevelStreams {
 		return errLevel
 	}
 	return nil
