@@ -47,7 +47,7 @@ func describeCommand(b *strings.Builder, cmd *cobra.Command, omit []string) {
 	}
 	fmt.Fprintf(b, "\n%s %s\n\n", level, cmd.CommandPath())
 	for paragraph := range strings.SplitSeq(strings.Trim(help, "\n"), "\n\n") {
-		if strings.Contains("\n"+paragraph, "\n ") { // indented lines are commands or tables
+		if lines := "\n" + paragraph; strings.Contains(lines, "\n ") || strings.Contains(lines, "\n\t") { // indented lines are commands or tables
 			fmt.Fprintf(b, "```text\n%s\n```\n\n", paragraph)
 		} else {
 			b.WriteString(markdownText.Replace(paragraph) + "\n\n")
