@@ -8,6 +8,7 @@ from pathlib import Path
 from unittest import mock
 
 from rowlock import Client, NotFoundError, StateError, Worker, _aio, _stream_sender, steps, task, testing
+from rowlock._runner import Runner
 from tests import streaming
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -102,6 +103,21 @@ class Streams(StreamTest):
         eventually("a refusal", lambda: refusals)
         self.open("1", "2")
         self.assert_result(self.client.stream(task_id, "answer"))
+
+    def assert_only_the_result_arrives(self, **options):
+        with mock.patch.object(_stream_sender.StreamSender, "opener") as opener:
+            self.start(**options)
+            self.open("1", "2")
+            self.assert_result(self.client.stream(self.enqueue(streaming.blocking, self.gate()).id, "answer"))
+        opener.assert_not_called()
+
+    def test_a_worker_that_sends_no_output_sends_no_text(self):
+        self.assert_only_the_result_arrives(send_output=False)
+
+    def test_a_worker_sends_no_text_below_level_10(self):
+        accept = Runner.accept
+        with mock.patch.object(Runner, "accept", lambda runner, lease: accept(runner, lease | {"feature_level": 9})):
+            self.assert_only_the_result_arrives()
 
     def test_an_abandoned_function_sends_nothing(self):
         writes = []

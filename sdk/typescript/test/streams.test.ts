@@ -8,7 +8,7 @@ import { type Client, type StreamEvent, sandboxed, steps, task } from "@rowlock/
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { Server, serverForFile } from "./server.js";
 import handler, { type } from "./streams-handler.js";
 
 const { client, server } = await serverForFile();
@@ -102,6 +102,26 @@ describe("a step's stream", { timeout: 120_000 }, () => {
     for (const gate of [1, 2]) open(gate);
     await expectResult(client.stream(id, "answer"), new Date(0));
     await working;
+  });
+
+  it("is not sent below level 10, where only the result arrives", async (t) => {
+    const [older] = (await Server.cluster(1, "--max-feature-level", "9")) as [Server];
+    t.after(() => older.stop());
+    const paths: string[] = [];
+    const proxied = await throughProxy(t, older, (path) => void paths.push(path));
+    const chat = task("chat", (_: object, { id }) =>
+      steps.run("answer", async () => {
+        steps.stream("text");
+        for (let i = 0; i < 3; i++) await proxied.get(id); // a write would overtake these requests
+        return "done";
+      }),
+    );
+    const { id } = await proxied.enqueue(chat, {});
+    await Promise.all([
+      expectResult(proxied.stream(id, "answer"), "done"),
+      proxied.work(chat, { maxTasks: 1, stopOn: [] }),
+    ]);
+    assert.ok(!paths.includes("/v1/streams/write"));
   });
 
   it("takes no text from an abandoned function", async (t) => {
