@@ -93,7 +93,7 @@ func (c *Client) streamEvent(ctx context.Context, id string, e *rowlockv1.Stream
 
 // pollResult replaces ReadStream for a server before 0.8.0. It returns nil if the step may still get a result.
 func (c *Client) pollResult(ctx context.Context, req *rowlockv1.ReadStreamRequest) (*rowlockv1.ReadStreamResponse, error) {
-	t, err := c.Get(ctx, req.GetTaskId(), OmitPayload()) // first, so that an ended task has its last steps
+	t, err := c.Get(ctx, req.GetTaskId(), OmitPayload()) // before the steps, so that an ended task's steps are final
 	if err != nil {
 		return nil, err
 	}

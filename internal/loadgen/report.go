@@ -66,7 +66,7 @@ type BacklogReport struct {
 	OperationsEach int     `json:"operations_each"`
 }
 
-// TailSamples is the fewest samples that a published 99th percentile rests on. With a few hundred, a single stall decides it.
+// TailSamples is the minimum number of samples for a published 99th percentile. With a few hundred, a single stall decides it.
 const TailSamples = 3000
 
 // Percentiles summarizes durations in milliseconds.

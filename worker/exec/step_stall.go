@@ -9,7 +9,7 @@ import (
 // A step is stalled while its input is piped from a step command that waits. It cannot end before that command does, so it does not delay
 // the suspension. Its program is then killed before the rest of the script, and thus never sees the end of its input.
 
-// The pause between two looks at a step's input. It grows, because each look reads all processes.
+// The pause between two checks of a step's input. It grows, because each check reads all processes.
 const minInputPoll, maxInputPoll = 50 * time.Millisecond, 2 * time.Second
 
 // commandState is how a step command takes part in a suspension.

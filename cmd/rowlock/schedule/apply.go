@@ -181,7 +181,7 @@ func (a *applier) print(results []applied) error {
 		table.Head("name", "result", "description")
 		for _, r := range results {
 			if a.dryRun && len(r.Fields) > 0 {
-				table.Line(fmt.Sprintf("Schedule %s would change in %s.", r.Name, strings.Join(r.Fields, ", "))) // a cell would be cut
+				table.Line(fmt.Sprintf("Schedule %s would change in %s.", r.Name, strings.Join(r.Fields, ", "))) // a cell would truncate it
 			}
 			table.Row(r.Name, r.Result, r.Description)
 		}

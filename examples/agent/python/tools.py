@@ -43,7 +43,7 @@ def refund(user: str, order: int, key: str) -> str:
 
 
 def run_tool(name: str, arguments: str, key: str) -> str:
-    """Run a call of the model. Its mistakes become results, so that it can correct them."""
+    """Run a tool call. The model's mistakes become results, so that it can correct them."""
     user = current_task().labels["owner"]
     try:
         if name == "list_orders":

@@ -31,7 +31,7 @@ function refund(user: string, order: number, key: string): string {
   return `Refunded order ${order}.`;
 }
 
-/** Runs a call of the model. Its mistakes become results, so that it can correct them. */
+/** Runs a tool call. The model's mistakes become results, so that it can correct them. */
 export async function runTool(name: string, args: string, key: string): Promise<string> {
   const user = currentTask()?.labels.owner;
   if (!user) throw new Error("the chat has no owner");

@@ -7,7 +7,7 @@ import (
 )
 
 // HasFailureHandler reports whether a request has a failure handler or a failure task. A server from before protocol.LevelFailureHandlers
-// would ignore either, so whoever sends the request to it must check the level first.
+// would ignore either, so the sender must check the level first.
 func HasFailureHandler(request any) bool {
 	switch r := request.(type) {
 	case *rowlockv1.EnqueueRequest:

@@ -134,8 +134,8 @@ func (r *reader) liveState(v *raftfsm.View, s *stepState) error {
 	return err
 }
 
-// advance adds the events that follow the reader's position. It reads the table after the state, so it finds any result that the state has
-// lost.
+// advance adds the events that follow the reader's position. It reads the table after the state, so it finds a result that the journal has
+// already dropped.
 func (r *reader) advance(s *stepState) error {
 	var has contents
 	if r.stream != nil {

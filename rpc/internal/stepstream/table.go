@@ -37,7 +37,7 @@ type contents struct {
 	chunks uint32
 	bytes  int      // what the chunks count against maxRunBytes
 	tail   [][]byte // the last chunks
-	// result is set once the run's value has been recorded. Readers need it if the journal loses the value before they look.
+	// result is set once the run's value has been recorded. Readers need it if the journal drops the value before they read it.
 	result *pb.JournalEntry
 }
 

@@ -23,7 +23,7 @@ step_limit: ContextVar[Limit | None] = ContextVar("rowlock_step_limit", default=
 """That of the step whose function is running."""
 
 step_stream: ContextVar[StepStream | None] = ContextVar("rowlock_step_stream", default=None)
-"""That of the step whose function is running, if its worker sends streams."""
+"""The stream of the step whose function is running, if its worker sends streams."""
 
 ARGUMENT_WAIT = 3600.0
 """For how many seconds in a row a task with an unknown argument is postponed before an attempt fails."""

@@ -18,7 +18,7 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
 
 class StreamReader:
-    """Its caller runs the plan of `read`, yields the events, sleeps for `pause`, and repeats that until `ended`."""
+    """Reads one stream. The caller runs the plan that `read` returns, yields its events, and sleeps for `pause`, until `ended`."""
 
     def __init__(self, codec: Codec, task_path: str, step: str, after: str) -> None:
         if not isinstance(step, str) or not step:

@@ -102,7 +102,7 @@ def memory(*, allow_failures: bool = False, step_as_run: bool = False, middlewar
 
 
 def _redirect(m: Memory, undo: ExitStack) -> None:
-    """Make the lasting clients use `m` until `undo` closes. `m.client` and the receipts stay in memory afterward."""
+    """Make the clients that outlive the block use `m` until `undo` closes. `m.client` and the receipts stay in memory afterward."""
     own = m.client
     clients = undo.enter_context(_test_client.block(undo.enter_context(ExitStack())))
     for client in clients:

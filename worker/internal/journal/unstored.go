@@ -23,7 +23,7 @@ func (e *UnencodableError) Unwrap() error { return e.Err }
 
 // unencodable returns the UnencodableError that err wraps, or nil.
 func unencodable(err error) (cause *UnencodableError) {
-	defer func() { _ = recover() }() // the error's methods are the program's code
+	defer func() { _ = recover() }() // the error's methods are user code, and may panic
 	cause, _ = errors.AsType[*UnencodableError](err)
 	return cause
 }
