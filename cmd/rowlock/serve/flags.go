@@ -105,7 +105,7 @@ const minOutputSize = 8 << 20
 
 func (o *outputFlags) add(flags *pflag.FlagSet) {
 	o.size = 1 << 30
-	flags.Var(&o.size, "task-output-size", "disk space for task output on this member, at least 8MiB; 0 disables storage")
+	flags.Var(&o.size, "task-output-size", "disk space for task output on this member, at least 8MiB; streams use up to an eighth more; 0 disables storage")
 	flags.DurationVar(&o.age, "task-output-age", 7*24*time.Hour, "maximum age of stored task output")
 	cli.Settings(flags, "task-output-size", "task-output-age")
 }

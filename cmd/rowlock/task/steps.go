@@ -26,7 +26,7 @@ and gives it to the handler again, unless 'rowlock task retry --only-step' names
 An interrupted entry is where the handler received a graceful cancellation.
 
 The table shortens values. With -o json, each entry has its whole value, in value_base64 if it is not JSON.
-A finished task has its large values only if its queue has --keep-step-values.`,
+A finished task has large step results only if its queue had --keep-step-values when it finished.`,
 		Example: "  rowlock task steps 000000000001A\n  rowlock task steps 000000000001A -o json | jq -r '.[].child_id // empty'\n  rowlock task steps 000000000001A -o json | jq '.[] | select(.name == \"plan\").value'",
 		Args:    cli.Args(1, 1),
 	}
