@@ -46,7 +46,7 @@ def schema(table: str = TABLE) -> str:
 def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
     """Add the outbox table to a SQLAlchemy `MetaData`, and return the `Table`. Alembic finds no difference from `schema(table)`.
 
-    As in `enqueue`, a name without a schema refers to the connection's search path, not to the metadata's schema.
+    A name without a schema gets the metadata's schema. `enqueue` and the relay then need the table's `fullname`.
     """
     import sqlalchemy as sa
     from sqlalchemy.dialects import postgresql
@@ -70,7 +70,7 @@ def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
         # SQLAlchemy creates a serial column only in a primary key. Alembic does not compare primary keys.
         sa.PrimaryKeyConstraint("id", "position", name=constraint("_pkey")),
         sa.UniqueConstraint("position", name=constraint("_position_key")),
-        schema=namespace or sa.schema.BLANK_SCHEMA,
+        schema=namespace or None,
     )
 
 

@@ -143,7 +143,7 @@ class Django(Project):
 class Alembic(Project):
     def setUp(self):
         super().setUp()
-        [self.models] = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/outbox-orms.md").read_text())
+        self.models, self.in_schema = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/outbox-orms.md").read_text())
         self.write("models.py", self.models)
         self.python("alembic", "init", "migrations")
         self.write("migrations/env.py", ALEMBIC_ENVIRONMENT)
@@ -157,7 +157,16 @@ class Alembic(Project):
     def test_an_existing_table_has_no_difference(self):
         other = "shop." + "é" * 30
         self.db.execute(f"{RELEASED_TABLE} CREATE SCHEMA shop; {outbox.schema(other)}")
-        metadata = "metadata = MetaData(schema='shop', naming_convention={'uq': 'uq_%(constraint_name)s'})"
+        metadata = "metadata = MetaData(naming_convention={'uq': 'uq_%(constraint_name)s'})"
         models = self.models.replace("pass", metadata)
         self.write("models.py", f"from sqlalchemy import MetaData\n{models}outbox.sqlalchemy_table(Base.metadata, {other!r})")
         self.assertIn("No new upgrade operations", self.python("alembic", "check"))
+
+    def test_the_schema_of_the_metadata_applies(self):
+        self.db.execute(f"{RELEASED_TABLE} CREATE SCHEMA pay; {outbox.schema('pay.rowlock_outbox')}")
+        public = "outbox.sqlalchemy_table(Base.metadata, 'public.rowlock_outbox')"
+        self.write("models.py", f"{self.in_schema}{public}")
+        self.assertIn("No new upgrade operations", self.python("alembic", "check"))
+        exec(self.in_schema, guide := {"__name__": __name__})
+        guide["enqueue"](self.db, NewTask("receipt", None, {"queue": "mail"}))
+        self.assertEqual(self.db.execute("SELECT count(*) FROM pay.rowlock_outbox").fetchone(), (1,))
