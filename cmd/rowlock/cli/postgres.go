@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,6 +17,10 @@ import (
 func PostgresConfig(dsn, name string) (config *pgconn.Config, schema string, err error) {
 	if dsn, err = libpqURL(dsn); err == nil {
 		config, err = pgconn.ParseConfig(dsn)
+	}
+	if err != nil && strings.HasSuffix(err.Error(), "(sslmode is invalid)") { // pgconn has no value for this error
+		return nil, "", Usagef("--dsn: sslmode or ssl is invalid: want sslmode=disable, allow, prefer, require, verify-ca or verify-full " +
+			"(for node-postgres's no-verify, use require)")
 	}
 	if err != nil {
 		return nil, "", Usagef("--dsn: %s", err)

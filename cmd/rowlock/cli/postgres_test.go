@@ -20,6 +20,7 @@ func TestPostgresConfigAcceptsTheURLsOfORMs(t *testing.T) {
 		"postgresql://app@db/shop?sslaccept=strict&sslmode=require":                    "verified",
 		"postgresql://app@db/shop?sslaccept=strict&sslmode=disable":                    "plain",
 		"postgresql://app@db/shop?sslaccept=accept_invalid_certs&sslmode=require":      "unverified",
+		"postgresql://app@db/shop?uselibpqcompat=true&sslmode=require":                 "unverified",
 		"host=db user=app dbname=shop schema=a":                                        "optional schema=a",
 	} {
 		config, schema, err := PostgresConfig(dsn, "test")
@@ -52,11 +53,41 @@ func TestPostgresConfigAcceptsTheURLsOfORMs(t *testing.T) {
 	}
 }
 
+func TestPostgresConfigAcceptsTheHostsOfSQLAlchemy(t *testing.T) {
+	t.Setenv("PGSSLMODE", "disable")
+	t.Setenv("PGPORT", "5432")
+	for dsn, want := range map[string]string{
+		"postgresql+psycopg://app@/shop?host=127.0.0.1:23050":       "127.0.0.1 23050",
+		"postgresql+psycopg://app@/shop?host=a:1&host=b%3A2&host=c": "a 1, b 2, c 5432",
+		"postgresql+psycopg://app@/shop?host=a&host=b":              "a 5432, b 5432",
+		"postgresql+psycopg://app@/shop?host=a,b&port=1,2":          "a 1, b 2",
+		"postgresql://app@/shop?host=a:1&host=b:2":                  "a 1, b 2",
+		"postgresql://app@/shop?host=a:1&host=b":                    "b 5432",
+		"postgresql://app@/shop?host=::1&port=7":                    "::1 7",
+		"postgresql://app@/shop?host=/run/a:1":                      "/run/a:1 5432",
+	} {
+		config, _, err := PostgresConfig(dsn, "test")
+		if err != nil {
+			t.Fatalf("%s: %v", dsn, err)
+		}
+		got := fmt.Sprintf("%s %d", config.Host, config.Port)
+		for _, next := range config.Fallbacks {
+			got += fmt.Sprintf(", %s %d", next.Host, next.Port)
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", dsn, got, want)
+		}
+	}
+}
+
 func TestPostgresConfigErrorsHideThePassword(t *testing.T) {
 	for query, want := range map[string]string{
 		"sslidentity=client.p12":               "sslidentity is not supported",
 		"sslaccept=strict&sslcert=missing.pem": "unable to read CA file",
-		"ssl=maybe":                            "sslmode is invalid",
+		"ssl=maybe":                            "want sslmode=disable, allow,",
+		"ssl=0":                                "want sslmode=disable, allow,",
+		"sslmode=no-verify":                    "for node-postgres's no-verify, use require",
+		"uselibpqcompat=false":                 "uselibpqcompat: want true",
 		"schema":                               "missing key/value separator",
 	} {
 		_, _, err := PostgresConfig("postgresql+asyncpg://app:secret@db/shop?"+query, "test")
