@@ -127,6 +127,10 @@ func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule,
 		return false, nil
 	}
 	stored, err := s.schedule(ctx, cmd.Name, false)
+	var remedy string
+	if err == nil {
+		remedy = "; to stop the existing schedule, delete it"
+	}
 	var missing *fault.Schedule
 	switch _, hadTick := parsed.Next(time.Unix(0, 0)); {
 	case err == nil && stored.Spec == cmd.Spec:
@@ -137,9 +141,9 @@ func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule,
 		return true, permit.From(ctx).Commands(ctx, cmd)
 	case cmd.Spec.Dialect == task.DialectCalendar:
 		return false, fault.Invalid(
-			"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire")
+			"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire%s", remedy)
 	}
-	return false, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire")
+	return false, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire%s", remedy)
 }
 
 // clock returns the time after which to look for ticks: the wall clock or the state time, whichever is later.

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -91,6 +92,9 @@ func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
 				out, err := put(tt.name, tt.spec, tt.skip, dryRun)
 				if out.GetSkipped() != tt.skipped || (len(out.GetWarnings()) > 0) != tt.skipped || (status.Code(err) == codes.InvalidArgument) != tt.refused {
 					t.Errorf("%s, dry run %v: got %v and %v", tt.name, dryRun, out, err)
+				}
+				if strings.HasSuffix(status.Convert(err).Message(), "delete it") != (tt.name == "firing") {
+					t.Errorf("%s: got %v, want the advice to delete only for a schedule that exists", tt.name, err)
 				}
 			}
 			if tt.skipped && len(m.auditCounts("put schedule")) != audited {
