@@ -51,6 +51,25 @@ def test_view(request, fixture):
     assert len(list(client.list())) == 1
 """
 
+REDIRECTED = """
+import pytest, rowlock
+
+@pytest.mark.parametrize("fixtures", ["tasks", "server", "tasks server", "server tasks"])
+def test_the_last_fixture_gets_the_task(request, fixtures):
+    last = [request.getfixturevalue(f"rowlock_{name}") for name in fixtures.split()][-1]
+    import startup
+    rowlock.default_client().enqueue("mail")
+    assert len(list(last.client.list())) == 1
+    if fixtures.startswith("tasks"):
+        assert len(request.getfixturevalue("rowlock_tasks").enqueued()) == (fixtures == "tasks")
+
+def test_the_limit_remains():
+    assert rowlock.default_client().retry_for == 3
+
+def test_another_client_is_not_redirected(rowlock_tasks):
+    rowlock.Client().enqueue("own")
+"""
+
 
 def listens(url):
     with socket.socket() as s:
@@ -171,6 +190,14 @@ class TestServer(unittest.TestCase):
         for first in ("import views", ""):  # at collection, or during the first test
             (self.dir / "test_views.py").write_text(first + KEEPING)
             self.assertIn("3 passed", self.pytest())
+
+    def test_a_client_that_is_installed_before_the_tests_follows_both_fixtures(self):
+        [startup] = re.findall(r"```python\n(# startup.py\n[^`]*)```", (SDK / "README.md").read_text())
+        for name, code in {"startup.py": startup, "conftest.py": "import startup", "test_views.py": REDIRECTED}.items():
+            (self.dir / name).write_text(code)
+        with Server() as usual:
+            self.assertIn("6 passed", self.pytest())
+            self.assertEqual([t.kind for t in usual.client.list()], ["own"])
 
     def test_memory_redirects_the_client_that_a_server_left(self):
         with Server():
