@@ -185,7 +185,8 @@ func sqlState(err error) string {
 func (o *postgres) explainError(err error) error {
 	switch sqlState(err) {
 	case "42P01":
-		return fmt.Errorf("%w %s: create it with %s", ErrNoTable, o.Table, o.Table.Schema())
+		return fmt.Errorf("%w %s: if it is in another schema, name that schema in %s; otherwise create it with %s",
+			ErrNoTable, o.Table, o.TableSetting, o.Table.Schema())
 	case "42703":
 		return fmt.Errorf("the table %s %w (%w): it must have the columns of %s", o.Table, ErrNotOutbox, err, o.Table.Schema())
 	}

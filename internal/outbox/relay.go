@@ -58,6 +58,7 @@ type Relay struct {
 	PollInterval time.Duration
 	Timeout      time.Duration // of a statement, and of the row locks of a stalled relay
 	TimeoutName  string        // the setting that errors name
+	TableSetting string        // where errors advise to name the table's schema
 	Tasks        rowlockv1.TaskServiceClient
 	Log          *slog.Logger
 	Monitor      *Monitor

@@ -78,7 +78,7 @@ func (r *Relay) engine() *engine.Relay {
 	c := &r.config
 	return &engine.Relay{
 		DB: &database{pool: r.db}, Table: c.Table, PollInterval: c.PollInterval, Timeout: c.Timeout, TimeoutName: "Config.Timeout",
-		Tasks: r.tasks, Log: c.Logger, Monitor: r.monitor,
+		TableSetting: "Config.Table", Tasks: r.tasks, Log: c.Logger, Monitor: r.monitor,
 	}
 }
 

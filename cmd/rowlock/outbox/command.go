@@ -51,7 +51,7 @@ whether the task exists.`,
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	o := outbox.Relay{TimeoutName: "--db-timeout"}
+	o := outbox.Relay{TimeoutName: "--db-timeout", TableSetting: "--table SCHEMA.TABLE, or with schema= in --dsn"}
 	var dsn, table, metricsAddr string
 	var once bool
 	flags := cmd.Flags()

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
-from typing import Any
+from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
 from rowlock import _api, _app, _dev_server, _django, _kinds, _test_client, outbox
@@ -37,6 +37,12 @@ _CREDENTIALS = ("TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENT
 
 # A module that a test imports may keep a client for all later tests.
 _earlier_clients: WeakValueDictionary[int, Client] = WeakValueDictionary()  # created in blocks that have ended
+
+
+class _URL(Protocol):
+    """SQLAlchemy's URL, whose `str` hides the password."""
+
+    def render_as_string(self, hide_password: bool = ...) -> str: ...
 
 
 class Server:
@@ -117,12 +123,16 @@ class Server:
             ended.result()
         errors.check()
 
-    def deliver_outbox(self, dsn: str, *, table: str = outbox.TABLE) -> tuple[int, int]:
+    def deliver_outbox(self, dsn: str | _URL, *, table: str = outbox.TABLE) -> tuple[int, int]:
         """Relay the committed rows of an outbox table to this server, and return how many were enqueued and rejected.
 
-        `dsn` is a PostgreSQL or SQLAlchemy URL, or a string of `key=value` pairs. A rejected row stays in the table with its error.
+        `dsn` is a PostgreSQL or SQLAlchemy URL, such as `engine.url`, or a string of `key=value` pairs.
+        A rejected row stays in the table with its error.
         """
-        dsn = re.sub(r"^postgresql\+\w+:", "postgresql:", dsn)
+        if hasattr(dsn, "render_as_string"):  # with a driver's name, the relay expects SQLAlchemy's encodings of a space
+            dsn = re.sub(r"^postgresql:", "postgresql+psycopg2:", dsn.render_as_string(hide_password=False))
+        else:
+            dsn = re.sub(r"^postgresql\+\w+:", "postgresql:", dsn)
         command = [_dev_server.find_binary(), "outbox", "--once", "-o", "json", "--addr", self._address, "--table", table]
         done = subprocess.run([*command, "--dsn", dsn], capture_output=True, text=True, check=False)
         if done.returncode != 0:

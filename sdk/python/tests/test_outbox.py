@@ -7,6 +7,7 @@ import re
 import subprocess
 import unittest
 from datetime import datetime, timezone
+from pathlib import Path
 from unittest import mock
 
 import django.conf
@@ -176,7 +177,22 @@ class Outbox(unittest.TestCase):
         with mock.patch.dict(os.environ, ROWLOCK_BINARY=str(BINARY)), testserver.Server() as server:
             self.assertEqual(server.deliver_outbox(self.url(), table="delivered"), (1, 1))
             self.assertEqual([server.client.get(t.id).decode_payload()["order"] for t in server.client.list(queue="mail")], [8])
-            self.assertRaisesRegex(RowlockError, "has no table", server.deliver_outbox, self.database.dsn, table="missing")
+            with self.assertRaisesRegex(RowlockError, "has no table missing: .*--table.*schema=.*create it with CREATE"):
+                server.deliver_outbox(self.database.dsn, table="missing")
+
+    def test_a_test_server_takes_the_url_of_an_engine(self):
+        database = Postgres()
+        self.addCleanup(database.remove)
+        with psycopg.connect(database.dsn) as db:
+            db.execute(f"ALTER ROLE app PASSWORD 'a b+c@?'; {outbox.schema()}")
+            outbox.enqueue(db, receipt.new(1))
+        Path(database.dir, "data/pg_hba.conf").write_text("local all all scram-sha-256")
+        database.run("pg_ctl", "-w", "-l", "log", "restart")
+        with mock.patch.dict(os.environ, ROWLOCK_BINARY=str(BINARY)), testserver.Server() as server:
+            for driver, rows in (("postgresql+psycopg", 1), ("postgresql", 0)):
+                url = sqlalchemy.URL.create(driver, "app", "a b+c@?", database="postgres", query={"host": database.dir})
+                self.assertEqual(server.deliver_outbox(url), (rows, 0))
+            self.assertRaisesRegex(RowlockError, "password authentication failed", server.deliver_outbox, str(url))
 
     def test_exactly_the_tasks_that_a_server_refuses_as_invalid_are_refused(self):
         table = (ROOT / "sdk/conformance/new-tasks.json").read_text(encoding="utf-8")
