@@ -79,6 +79,8 @@ func TestMailboxesAndRepairs(t *testing.T) {
 	s.confirm(t, "Retry")
 	eventually.Within(t, waitTimeout, "the step runs again", func() bool { return a.quotes.Load() == 2 })
 	s.until(t, "the wait", `document.querySelector("h1 .state")?.textContent === "Waiting for signal"`)
+	s.until(t, "the repeated step at the end, as in the CLI",
+		`[...document.querySelectorAll(".journal strong")].at(-1)?.textContent === "quote"`)
 
 	cancel := func(seconds string) {
 		s.gone(t, "Retry only this step?")

@@ -101,8 +101,17 @@ func TestDurableSteps(t *testing.T) {
 	state("Cancelled")
 	s.click(t, "Retry from this step: approval")
 	s.see(t, "A new task is enqueued")
+	s.see(t, "only if its name stays the same")
+	cancelled := ask[string](t, s.browser, "location.hash")
 	s.confirm(t, "Retry")
 	s.see(t, "Enqueued to repeat task")
+	state("Waiting for signal")
+	repeat := ask[string](t, s.browser, "location.hash")
+
+	s.visit(t, cancelled)
+	s.click(t, "Find the new task")
+	s.until(t, "the new task", `!!document.querySelector('a[href="`+repeat+`"]')`)
+	s.visit(t, repeat)
 	state("Waiting for signal")
 
 	call(t, "POST", s.url+"v1/"+ask[string](t, s.browser, "location.hash.slice(2)")+":signal", "", `{"name": "early"}`, "")

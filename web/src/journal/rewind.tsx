@@ -43,8 +43,8 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       )}
       {ended ? (
         <p class="wrap">
-          A new task is enqueued, with a new ID and {stepRules ? "the same" : "new"} idempotency keys. It gets this task's journal, except
-          for {lost}. The task repeats this work, including its side effects.
+          A new task is enqueued, with a new ID. It gets this task's journal, except for {lost}. The task repeats this work, including its
+          side effects. {stepRules ? "A step keeps its idempotency key only if its name stays the same." : "Its idempotency keys are new."}
         </p>
       ) : retriesChild ? (
         <p class="wrap">The failed child “{name}” is retried. If it has completed since, the task takes its result.</p>

@@ -29,14 +29,12 @@ const filters = [
   { id: "failed", name: "Failed", accepts: (e: JournalEntry) => e.state === "failed" || e.state === "timed_out" },
 ];
 
-/** The order in which the handler reaches the entries. A repeated step keeps its place, and unread signals come last. */
-const order = (e: JournalEntry) => e.position || 2 ** 32;
-
+/** Lists the entries in the server's order, as 'rowlock task steps' does. */
 export function StepsPanel({ task, journal }: { task: Task; journal: LoadedJournal }) {
   const { entries, complete, error } = journal;
   const [{ filter, query, page }, setView] = useState({ filter: "all", query: "", page: 0 });
   const tabs = useMemo(() => {
-    const named = entries.filter((e) => e.name.toLowerCase().includes(query.toLowerCase())).sort((a, b) => order(a) - order(b));
+    const named = entries.filter((e) => e.name.toLowerCase().includes(query.toLowerCase()));
     return filters.map(({ id, name, accepts }) => ({ id, name, entries: named.filter(accepts) }));
   }, [entries, query]);
   const matches = tabs.find((tab) => tab.id === filter)?.entries ?? [];

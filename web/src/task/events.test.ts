@@ -39,6 +39,18 @@ test("the audit log says who retried", () => {
   expect(titles(twice, { changes }).slice(0, 3)).toEqual(["Attempts 1–3 failed", "Edited and retried by ada", "Attempts 1–2 failed"]);
 });
 
+test("a retry of a finished task follows its end, and leads to the new task", () => {
+  const changes = [5, 44].map((s) => ({ at: at(s), action: "retry from step", who: "", target: "task A", changed: 1 }) as AuditRecord);
+  const task = { ...base, state: "completed", attempt: 1, started_at: at(30), finished_at: at(40) } as unknown as Task;
+  expect(taskEvents({ task, changes }, 1.8e9 + 1000).map((e) => [e.title, e.repeats])).toEqual([
+    ["Enqueued", undefined],
+    ["Retried from a step", undefined],
+    ["Attempt 1 started", undefined],
+    ["Completed", undefined],
+    ["Retried from a step", true],
+  ]);
+});
+
 test("the records of one bulk edit are one event, which says whether tasks were refused", () => {
   const target = "task A, task B, task C, and 297 more, from queue billing, ids:AQI";
   const remarks = (...counts: number[]) => {

@@ -1,6 +1,7 @@
 // Reconstructs a task's history from the task, its journal, its output and the audit log. timeline.tsx renders it.
 
 import { namedTasks } from "../audit-target";
+import { finished } from "../filter";
 import { count, died, duration, plural, word } from "../format";
 import { isSuspended, isWait, suspension } from "../journal/entries";
 import { journalEvents, stepErrorEvents } from "../journal/events";
@@ -20,6 +21,8 @@ export interface TaskEvent {
   /** One line of detail, and the full text that it unfolds to. */
   summary?: string;
   text?: string;
+  /** Whether the event enqueued a new task that repeats this one. */
+  repeats?: boolean;
 }
 
 export interface Sources {
@@ -32,7 +35,9 @@ export interface Sources {
 }
 
 export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sources, now: number): TaskEvent[] {
-  const audited = requests(changes.filter((c) => !c.error && c.changed > 0));
+  const all = requests(changes.filter((c) => !c.error && c.changed > 0));
+  const audited = all.filter((c) => !isRepeat(task, c));
+  const repeats = all.filter((c) => isRepeat(task, c)).map((c) => ({ ...change(c), repeats: true }));
   const waits = entries.filter(isWait);
   const past = [
     ...failures(task, audited),
@@ -43,8 +48,12 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
     ...stepEvents(entries),
     ...stepErrorEvents(task.step_errors),
   ];
-  return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now)];
+  return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now), ...repeats];
 }
+
+/** Whether a request retried a task that had finished, which enqueues a new task. */
+const isRepeat = (t: Task, c: AuditRecord) =>
+  finished(t.state) && unix(c.at) > unix(t.finished_at) && ["retry tasks", "correct tasks", "retry from step"].includes(c.action);
 
 /** The timeline renders every second, and a journal can have 20,000 entries. */
 const summaries = new WeakMap<JournalEntry[], TaskEvent[]>();

@@ -2,6 +2,8 @@
 
 import { may } from "../access";
 import { get } from "../api";
+import { showTasks } from "../filter";
+import { quote } from "../format";
 import { usePoll } from "../query";
 import type { JournalEntry, Task } from "../schema";
 import { dateTime, moment, relative, useNow } from "../time";
@@ -32,6 +34,7 @@ export function Timeline({ task, runs, entries }: { task: Task; runs: Run[] | un
                 </time>
               )}
             </header>
+            {e.repeats && <a href={showTasks({ where: [`retry_of == ${quote(task.id)}`] })}>Find the new task</a>}
             {e.summary && <Message summary={e.summary} text={e.text} />}
           </div>
         </li>
