@@ -3,6 +3,8 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -33,11 +35,12 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 	case item.Code == task.NotLive:
 		item, removed, err = s.repeatFrom(ctx, req.GetRequestId(), c)
 	}
-	if err != nil {
-		return nil, err
+	if err == nil && item.Code != task.OK {
+		err = &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
 	}
-	if item.Code != task.OK {
-		return nil, &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
+	if err != nil {
+		return nil, explainNoEntry(err, c.Name,
+			"a task cannot go back to an entry that a checkpoint has forgotten, so name a listed one or enqueue a new task")
 	}
 	const limit = 100
 	out := &pb.RetryFromStepResponse{TaskId: item.ID.String(), RemovedTotal: uint32(len(removed))}
@@ -74,10 +77,20 @@ func (s *stepService) CompleteStep(ctx context.Context, req *pb.CompleteStepRequ
 		return nil, fault.New(codes.FailedPrecondition, "wrong_state",
 			"task %s is running, and its worker may be running the step: try again when the task waits, or pause its queue first", c.ID)
 	case item.Code != task.OK:
-		return nil, &fault.Task{ID: c.ID, Code: item.Code, State: item.State}
+		return nil, explainNoEntry(&fault.Task{ID: c.ID, Code: item.Code, State: item.State}, c.Name,
+			"only a step that is listed as failed can be completed")
 	}
 	s.streams.Changed(c.ID)
 	return &pb.CompleteStepResponse{State: message.States[item.State]}, nil
+}
+
+// explainNoEntry gives a NoSuchStep error the rule of the refused request. It returns other errors unchanged.
+func explainNoEntry(err error, name, rule string) error {
+	if e, ok := errors.AsType[*fault.Task](err); ok && e.Code == task.NoSuchStep {
+		e.Text = fmt.Sprintf("the journal has no step %q: list the entries with 'rowlock task steps'; %s; "+
+			"a step that crashes its worker leaves no entry and runs again at any retry, so fix the cause first", name, rule)
+	}
+	return err
 }
 
 // maxRewindRounds limits how often a Rewind is prepared again because its child has finished meanwhile.

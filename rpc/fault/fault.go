@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -96,9 +97,11 @@ type Task struct {
 	Code  task.Code
 	State task.State // the task's state, or None if unknown
 	Until task.Time  // for UniqueTaken, the end of the key's window, or 0
+	Text  string     // if set, replaces the text of Code, which cannot depend on the request
 }
 
 func (e *Task) Error() string {
+	text := cmp.Or(e.Text, e.Code.Error())
 	switch {
 	case e.Code == task.UniqueTaken:
 		return fmt.Sprintf("the unique key is taken by task %s%s", e.ID, Window(e.Until))
@@ -107,13 +110,13 @@ func (e *Task) Error() string {
 	case e.Code == task.TooManyBatches:
 		return "too many batches wait for the task that holds the unique key (limit 1,000): let that task finish, or use another key"
 	case e.ID == 0:
-		return e.Code.Error()
+		return text
 	case e.Code == task.NotLive:
 		return fmt.Sprintf("no task %s", e.ID)
 	case e.State != task.None:
-		return fmt.Sprintf("task %s is %s: %s", e.ID, e.State, e.Code.Error())
+		return fmt.Sprintf("task %s is %s: %s", e.ID, e.State, text)
 	}
-	return fmt.Sprintf("task %s: %s", e.ID, e.Code.Error())
+	return fmt.Sprintf("task %s: %s", e.ID, text)
 }
 
 func (e *Task) Unwrap() error { return e.Code }

@@ -22,7 +22,8 @@ func setCommand(p *cli.Program) *cobra.Command {
 		Long: `Change a queue's task defaults, limits, fairness and retention.
 
 Only the specified settings change. A value of 0 restores the built-in default, except for flags that accept
-"none", such as --max-running: pass "none" to reset those. The queue is created if it does not exist.
+"none", such as --max-running: pass "none" to reset those. To reset --retry-delays, pass --backoff-initial 0, and
+to reset --keep-step-values, pass --keep-step-values=false. The queue is created if it does not exist.
 
 A rate allows a burst on top of its average, so --rate 30/m can start 59 tasks in its first minute. To stay
 within 30 in every minute, add --rate-burst 1.`,

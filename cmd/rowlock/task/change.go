@@ -206,7 +206,8 @@ without running it now, use 'rowlock task edit'. To correct many dead letters, u
 
 A dead letter keeps its recorded steps, and repeats the failed steps, children and waits that no later work
 depends on. A cancelled task keeps its steps too, and continues an unfinished compensation. A completed task runs
-all steps again. Idempotency keys stay the same. 'rowlock task steps' shows which failures are kept.
+all steps again. A step keeps its idempotency key if its name stays the same. 'rowlock task steps' shows which
+failures are kept.
 
 --only-step repeats the named entry, even if work depends on it, and keeps all others. --from-step also repeats
 all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept,

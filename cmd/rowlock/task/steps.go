@@ -23,6 +23,7 @@ func stepsCommand(p *cli.Program) *cobra.Command {
 The state of a failure or timeout says what a retry of the task does with it. A retry may repeat the entry, which is
 shown as reopened once a retry has asked for that. If later work may depend on the failure, a retry keeps the failure
 and gives it to the handler again, unless 'rowlock task retry --only-step' names the entry.
+A step whose value could not be stored is reopened at once, and 'rowlock task complete-step' can supply a value.
 An interrupted entry is where the handler received a graceful cancellation.
 
 The table shortens values. With -o json, each entry has its whole value, in value_base64 if it is not JSON.
@@ -47,6 +48,10 @@ A finished task has large step results only if its queue had --keep-step-values 
 			err := cli.PrintList(out, render.Steps(p.Now()), entries, "No steps.")
 			if why := render.WhyOmitted(entries...); why != "" && out.People() {
 				fmt.Fprintf(p.Stderr, "Some values are omitted: %s.\n", why)
+			}
+			if i := slices.IndexFunc(entries, func(s render.Step) bool { return s.Reopened && s.Run }); i >= 0 && out.People() {
+				fmt.Fprintf(p.Stderr, "Step %q is reopened: the task's next attempt runs it again, "+
+					"unless you supply its value with 'rowlock task complete-step'.\n", entries[i].Name)
 			}
 			return err
 		})
@@ -91,8 +96,8 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 		}
 		describeRemoved(notes, response)
 		if err == nil && !only && (result.GetNewId() == "" || c.RequireFeatureLevel(ctx, stepRules, "a retry") == nil) {
-			fmt.Fprintln(notes, "The idempotency keys stay the same, so a service that deduplicates does not repeat an effect, "+
-				"even one that was undone. To start over, enqueue a new task.")
+			fmt.Fprintln(notes, "A step keeps its idempotency key if its name stays the same, so a service that deduplicates does not "+
+				"repeat its effect, even one that was undone. A step with a new name has a new key. To start over, enqueue a new task.")
 		}
 		return []*rowlockv1.TaskResult{result}, err
 	}}
@@ -124,7 +129,8 @@ func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		results, err := retry.call(ctx, ids, requestID)
 		for _, r := range results {
-			if r.GetNewId() == "" || r.GetError().GetCode() != 0 || left == 0 {
+			// A task that is corrected in place keeps its ID and its steps.
+			if r.GetNewId() == "" || r.GetNewId() == r.GetId() || r.GetError().GetCode() != 0 || left == 0 {
 				continue
 			}
 			left--

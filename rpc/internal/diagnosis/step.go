@@ -115,6 +115,17 @@ func (v explainer) standingFailures(t *task.Task) string {
 		"undid no earlier step", text.String(), t.ID, flag, failures[0].Name)
 }
 
+// stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such as one whose value could not be stored.
+func (v explainer) stepRepair(t *task.Task) string {
+	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {
+		if e.Reopened && e.Run {
+			return fmt.Sprintf("; a retry runs step %[2]q again, and 'rowlock task complete-step %[1]s %[2]q --result VALUE' "+
+				"continues without running it", t.ID, e.Name)
+		}
+	}
+	return ""
+}
+
 // childRepair continues the explanation of a dead letter with what a retry does about a child.
 func (v explainer) childRepair(t *task.Task) (text string) {
 	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {

@@ -82,7 +82,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: v.explainDead(t) + v.childRepair(t) + v.standingFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: v.explainDead(t) + v.stepRepair(t) + v.childRepair(t) + v.standingFailures(t)}}
 	default:
 		return v.pending(t)
 	}
