@@ -256,11 +256,30 @@ func (t Task) activity(now time.Time) string {
 	case t.Reason != "":
 		return t.Reason
 	case t.State == rowlockv1.Task_completed.String() && len(t.Errors) > 0:
-		return "succeeded after " + Count(max(int(t.RetryCount), len(t.Errors)), "failed attempt")
+		return "succeeded after " + t.failureCounts()
 	case len(t.Errors) > 0:
 		return "failed: " + filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
 	}
 	return ""
+}
+
+// failureCounts describes the failed attempts and worker deaths of a task that has errors. The counters can restart, and Errors has only
+// the newest, so each count is the larger of the two.
+func (t Task) failureCounts() string {
+	lost := 0
+	for _, e := range t.Errors {
+		if e.Cause == "worker_lost" {
+			lost++
+		}
+	}
+	var counts []string
+	if n := max(int(t.RetryCount), len(t.Errors)-lost); n > 0 {
+		counts = append(counts, Count(n, "failed attempt"))
+	}
+	if n := max(int(t.WorkerDeaths), lost); n > 0 {
+		counts = append(counts, Count(n, "worker death"))
+	}
+	return strings.Join(counts, " and ")
 }
 
 // payloadShown is the maximum number of characters of a payload or result in a table. JSON output is not truncated.

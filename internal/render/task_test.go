@@ -33,6 +33,19 @@ func TestCompletedTaskDoesNotReadAsFailed(t *testing.T) {
 	}
 }
 
+func TestWorkerDeathIsNotAFailedAttempt(t *testing.T) {
+	lost, failed := &rowlockv1.TaskError{Cause: "worker_lost"}, &rowlockv1.TaskError{Cause: "failed"}
+	for want, task := range map[string]*rowlockv1.Task{
+		"succeeded after 1 worker death":                       {WorkerDeaths: 1, Errors: []*rowlockv1.TaskError{lost}},
+		"succeeded after 1 failed attempt and 2 worker deaths": {Errors: []*rowlockv1.TaskError{lost, failed, lost}},
+	} {
+		task.State = rowlockv1.Task_completed
+		if got := NewTask(task).summary(now); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestTaskShowsOptionsAndInterruptions(t *testing.T) {
 	var table Table
 	NewTask(&rowlockv1.Task{
