@@ -376,12 +376,13 @@ func noneOf(n int, of, does, doesnt string) string {
 
 // fittingWorkers counts the connected workers that could run a task. If there are none, it returns the reason.
 func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *pb.Reason) {
-	serving, kind := 0, 0
+	serving, kind, forAllKinds := 0, 0, false
 	for _, s := range sessions {
 		if !s.Serves(t.Queue) {
 			continue
 		}
 		serving++
+		forAllKinds = forAllKinds || len(s.Kinds) == 0
 		if !takesKind(&s, t) {
 			continue
 		}
@@ -393,7 +394,7 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 	switch {
 	case serving == 0:
 		return 0, &pb.Reason{Code: "no_worker", Message: fmt.Sprintf("is waiting because no worker that serves queue %s is connected", t.Queue)}
-	case kind == 0 && t.Failure != nil:
+	case kind == 0 && forAllKinds:
 		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
 			"is waiting because %s the kind %q; workers for all kinds receive no failure tasks",
 			noneOf(serving, "of queue "+t.Queue, "names", "doesn't name"), t.Kind)}
