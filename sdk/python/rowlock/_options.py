@@ -1,7 +1,9 @@
-"""The internal parts of `rowlock.options`: the encoding of delays and backoffs, and the equivalents of Celery's names."""
+"""The internal parts of options: the encoding of delays, backoffs and zones, and the equivalents of Celery's names."""
 
 import difflib
+import re
 from collections.abc import Iterable, Mapping
+from datetime import timezone, tzinfo
 from typing import Any
 
 from rowlock.errors import Duration, InvalidError, seconds
@@ -39,6 +41,22 @@ def backoff_message(value: Any) -> dict[str, Any]:
         elif given is not None:
             message[f"{name}_seconds"] = [seconds(d) for d in given] if name == "delays" else seconds(given)
     return message
+
+
+def of_schedule(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a schedule's options, with the zone as its name. Raise InvalidError for a date in place of a time."""
+    given = dict(options)
+    for option, time in (("starting_at", ""), ("ending_at", ", 23, 59, 59")):
+        if day := re.fullmatch(r"(\d{4})-0?(\d\d?)-0?(\d\d?)", str(given.get(option)).strip()):
+            raise InvalidError(
+                f"{option} of schedule {name} is a date, but needs a time and a zone, "
+                f"such as datetime({', '.join(day.groups())}{time}, tzinfo=ZoneInfo('Europe/Berlin'))"
+            )
+    if isinstance(zone := given.get("in_zone"), tzinfo):
+        given["in_zone"] = "UTC" if zone is timezone.utc else getattr(zone, "key", None)
+        if not given["in_zone"]:
+            raise InvalidError(f"in_zone of schedule {name} needs a ZoneInfo or a name such as 'Europe/Berlin'")
+    return given
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:

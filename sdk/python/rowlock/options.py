@@ -159,7 +159,7 @@ def timestamp(value: datetime | str) -> str:
             value = datetime.fromisoformat(re.sub("[Zz]$", "+00:00", value.strip()))
         except ValueError as e:
             raise InvalidError(f"{value!r} is not a valid time: expected a value such as '2026-01-31T08:00:00Z'") from e
-    if value.tzinfo is None:
+    if getattr(value, "tzinfo", None) is None:  # a date lacks the attribute
         raise InvalidError(f"{value} has no time zone: use datetime.now(timezone.utc) or .astimezone()")
     return value.isoformat()
 

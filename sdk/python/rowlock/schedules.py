@@ -18,6 +18,7 @@ from rowlock.workflows import Graph
 
 if TYPE_CHECKING:
     from datetime import date, datetime
+    from zoneinfo import ZoneInfo
 
     from typing_extensions import Unpack
 
@@ -30,7 +31,7 @@ log = logging.getLogger("rowlock.schedules")
 class ScheduleOptions(TypedDict, total=False):
     """The options of a schedule. The names match the Go package `client`. None unsets an option."""
 
-    in_zone: str
+    in_zone: str | ZoneInfo
     """The time zone of the expression, such as Europe/Berlin. Defaults to UTC."""
     also_at: str | Sequence[str]
     """Additional expressions."""
@@ -162,7 +163,7 @@ class Schedules(Resource):
         if unknown:
             hint = _options.suggestion(min(unknown), ScheduleOptions.__annotations__)
             raise errors.InvalidError(f"a schedule has no option {', '.join(sorted(unknown))}{hint}")
-        options = cast("ScheduleOptions", without_none(options))
+        options = cast("ScheduleOptions", without_none(_options.of_schedule(name, options)))
         body |= {"spec": {"expression": _expression(expression, options)}, "misfire": {}, "request_id": uuid.uuid4().hex}
         for option, value in options.items():
             if path := _FIELDS.get(option):

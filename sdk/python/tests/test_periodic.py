@@ -4,9 +4,10 @@ import os
 import subprocess
 import sys
 import unittest
-from datetime import datetime, timezone
+from datetime import date, datetime, timedelta, timezone
 from pathlib import Path
 from unittest import mock
+from zoneinfo import ZoneInfo
 
 from rowlock import Client, InvalidError, NewTask, apply_schedules, default_client, periodic, schedule, task, testing
 from tests.server import Server
@@ -74,6 +75,20 @@ class Declarations(unittest.TestCase):
         self.assertEqual(got.spec.expression, "30 8 * * friL\nexcept *-12-25")
         self.assertIn("last Friday", got.description)
         self.assertIn("write {{schedule}}", got.warnings[0])
+
+    def test_zone_objects_are_accepted_and_dates_are_refused(self):
+        schedule("berlin", "@daily", NewTask("x"), in_zone=ZoneInfo("Europe/Berlin"))
+        schedule("utc", "@daily", NewTask("x"), in_zone=timezone.utc)
+        apply_schedules(self.client)
+        self.assertEqual([s.spec.time_zone or "UTC" for s in self.client.schedules.list()], ["Europe/Berlin", "UTC"])
+        for call in (schedule, self.client.schedules.put):
+            for options, error in [
+                ({"ending_at": date(2097, 12, 20)}, r"ending_at .* is a date.*datetime\(2097, 12, 20, 23, 59, 59, tzinfo"),
+                ({"starting_at": "2097-01-02"}, r"starting_at .* is a date.*datetime\(2097, 1, 2, tzinfo"),
+                ({"in_zone": timezone(timedelta(hours=1), "CET")}, "needs a ZoneInfo"),
+            ]:
+                self.assertRaisesRegex(InvalidError, error, call, "s", "@daily", NewTask("x"), **options)
+        self.assertRaisesRegex(InvalidError, "no time zone", self.client.enqueue, "x", run_at=date(2097, 1, 2))
 
     def test_an_invalid_declaration_changes_nothing(self):
         schedule("good", "@daily", NewTask("x"))
