@@ -15,6 +15,7 @@ from rowlock.tasks import RetryOn, Task, define
 __all__ = ["FailureFunction", "failure_handler"]
 
 _BY_NAME = inspect.Signature([inspect.Parameter("arguments", inspect.Parameter.VAR_KEYWORD)])
+_SETTINGS = ("kind", "queue", "retry_on", "qualified", "aliases", "supplied")
 
 
 class FailureFunction(Task[..., Any, Any]):
@@ -64,6 +65,11 @@ def failure_handler(fn: Any = None, /, **settings: Any) -> Any:
     `queue` defaults to the queue in which the task failed. The other settings are those of `@task`. Attempts, timeout and
     backoff are the defaults of its queue.
     """
+    if unknown := settings.keys() - _SETTINGS:
+        raise InvalidError(
+            f"a failure handler has no option {min(unknown)!r}: the options are {', '.join(_SETTINGS)}. Its attempts, timeout "
+            "and backoff are the defaults of its queue: give it a queue, and change that with 'rowlock queue set'"
+        )
 
     def make(fn: Any) -> FailureFunction:
         define(made := FailureFunction(fn, **settings))

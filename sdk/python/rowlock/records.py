@@ -24,6 +24,10 @@ T = TypeVar("T")
 replace = dataclasses.replace
 
 
+def _first_line(message: str) -> str:
+    return message.lstrip().partition("\n")[0].rstrip()
+
+
 @dataclass(frozen=True)
 class TaskError:
     """The error of one attempt. `cause` is failed, permanent, timeout or worker_lost."""
@@ -37,6 +41,11 @@ class TaskError:
     """Set if it was an attempt of this step that failed, and not the task's attempt."""
     step_attempt: int = 0
     """The number of the step's attempt, from 1."""
+
+    @property
+    def summary(self) -> str:
+        """The first line of `message`. For a Python handler, it is the exception without notes and stack frames."""
+        return _first_line(self.message)
 
 
 @dataclass(frozen=True)
@@ -79,6 +88,11 @@ class Failure:
     """The message of its last error. It is empty if the task has expired or its dependency has failed."""
     waiting_for_queue: str = ""
     """In a `TaskInfo`: the handler's queue, while that has no room for the task."""
+
+    @property
+    def summary(self) -> str:
+        """The first line of `error`, like `TaskError.summary`."""
+        return _first_line(self.error)
 
 
 @dataclass(frozen=True)

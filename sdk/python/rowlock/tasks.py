@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, ca
 from rowlock import _kinds, _options, _switches, _trace
 from rowlock._values.signature import Signature
 from rowlock.client import Client, Receipt, default_client
+from rowlock.errors import InvalidError
 from rowlock.options import NewTask, TaskOptions, merge
 
 if TYPE_CHECKING:
@@ -54,6 +55,16 @@ class Task(Generic[P, C, R]):
         self.is_async = inspect.iscoroutinefunction(fn)
         self._request_id: str | None = None
         self._signature = Signature(fn, self.kind, (supplied,) if isinstance(supplied, str) else tuple(supplied))
+        self._check_failure_handler(self.default_options.get("on_failure"))
+
+    def _check_failure_handler(self, handler: object) -> None:
+        if not (isinstance(handler, Task) and hasattr(handler, "queue")):  # only a FailureFunction has both
+            return
+        if absent := handler._signature.never_sent_by(self._signature):  # noqa: SLF001
+            raise InvalidError(
+                f"the failure handler {handler.kind} requires {', '.join(absent)}, which task {self.kind} does not send: "
+                "use the names of the task's parameters, or add a default"
+            )
 
     def __repr__(self) -> str:
         return f"<task {self.kind}>"
@@ -72,6 +83,7 @@ class Task(Generic[P, C, R]):
 
         `request_id` is an idempotency key: another enqueue with the same ID within 24 hours returns the first receipt.
         """
+        self._check_failure_handler(options.get("on_failure"))
         other: Task[P, C, R] = copy.copy(self)
         other.default_options = merge(self.default_options, options)
         if request_id is not _UNCHANGED:

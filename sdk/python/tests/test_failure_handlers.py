@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import tempfile
 import threading
@@ -102,11 +103,12 @@ class FailureHandlers(unittest.TestCase):
     def check(self, client: Client, expected: dict[str, tuple[str, str]], finish: Callable[[int], object]) -> None:
         """Check that each dead letter has one task of the handler, which has run, and that a second death has another."""
         finish(len(expected))
-        got = sorted((case, (f.reason, f.error.partition("\n")[0])) for case, f, *_ in handled)
+        got = sorted((case, (f.reason, f.summary)) for case, f, *_ in handled)
         self.assertEqual(got, sorted(expected.items()))
         for case, failure, day, labels in handled:
             dead = client.get(failure.task_id)
             self.assertEqual((dead.state, dead.decode_payload()["case"]), ("dead_letter", case))
+            self.assertEqual(dead.errors[-1].summary if dead.errors else "", failure.summary)
             self.assertEqual(dead.on_failure, FailureHandler("charge_failed"))
             self.assertEqual((failure.kind, failure.queue, day, labels), ("charge", "billing", DAY, {"tenant": "acme"}))
         client.retry(again := next(f.task_id for case, f, *_ in handled if case == "failed"))
@@ -167,6 +169,42 @@ class FailureHandlers(unittest.TestCase):
         self.assertEqual(got, [("pay", b"\xff"), {"a": 1}, Card(DAY), Card(DAY)])
         self.assertIn("reports no failure", testing.run(NewTask("any_kind"), any_kind).error)
 
+    def test_a_parameter_that_the_task_never_sends_is_refused(self) -> None:
+        def by_id(user_id: int) -> None: ...
+        def by_model(card: Card) -> None: ...
+        def by_later_model(card: Later) -> None: ...  # type: ignore[name-defined]  # noqa: F821
+        def misnamed(failure: Failure, user: int) -> None: ...
+        def whole(failure: Failure, card: Card) -> None: ...
+        def field(failure: Failure, expires: date) -> None: ...
+
+        def define(fn: Callable[..., None], handler: Callable[..., None]) -> None:
+            task(kind=f"sender{next(numbers)}", on_failure=failure_handler(kind=f"handler{next(numbers)}")(handler))(fn)
+
+        numbers = itertools.count()
+        self.assertRaisesRegex(InvalidError, "requires user, which task sender0 does not send", define, by_id, misnamed)
+        self.assertRaisesRegex(InvalidError, "requires user_id", define, lambda user: None, lambda failure, user, user_id: None)
+        self.assertRaisesRegex(InvalidError, "requires case, day", order.options, on_failure=charge_failed)
+        define(by_id, lambda failure, user=0: None)
+        define(lambda **arguments: None, misnamed)
+        define(lambda user=0: None, misnamed)
+        define(by_model, field)
+        define(by_later_model, field)
+        define(lambda expires: None, whole)
+
+    def test_a_renamed_handler_runs_the_failure_tasks_of_its_alias(self) -> None:
+        got: list[str] = []
+        renamed = failure_handler(kind="new_name", aliases=["old_name"])(lambda failure: got.append(failure.summary))
+
+        @task(on_failure=renamed, retry_on=ConnectionError)
+        def find() -> None:
+            raise LookupError("no such user")
+
+        self.assertEqual(set(Worker([find])._settings().info["kinds"]), {"find", "new_name", "old_name"})
+        with testing.memory() as memory:
+            find.options(on_failure="old_name").enqueue()
+            memory.run()
+        self.assertEqual(got, ["LookupError: no such user"])
+
     def test_a_worker_runs_the_handlers_that_share_its_queues(self) -> None:
         elsewhere = failure_handler(kind="elsewhere", queue="ops")(lambda failure: None)
         report = task(kind="report", queue="reports", on_failure=elsewhere)(lambda: None)
@@ -182,6 +220,7 @@ class FailureHandlers(unittest.TestCase):
 
     def test_mistakes(self) -> None:
         self.assertRaisesRegex(InvalidError, "first parameter", failure_handler, lambda: None)
+        self.assertRaisesRegex(InvalidError, "no option 'max_attempts'.*aliases.*queue set", failure_handler, max_attempts=2)
         with testing.memory():
             self.assertRaisesRegex(InvalidError, "cannot enqueue the failure handler", charge_failed.enqueue)
             self.assertRaisesRegex(InvalidError, "@failure_handler", order.options(on_failure=charge).enqueue)

@@ -21,7 +21,13 @@ export interface FailureConfig<Input, Payload> {
   payload?: StandardSchema<Input, Payload> | undefined;
 }
 
-const checkConfig = optionCheck<FailureConfig<unknown, unknown>>("a failure handler", { queue: true, payload: true });
+const OF_QUEUE = "it has the defaults of its queue, so give it a queue, and change that with 'rowlock queue set'";
+
+const checkConfig = optionCheck<FailureConfig<unknown, unknown>>(
+  "a failure handler",
+  { queue: true, payload: true },
+  { maxAttempts: OF_QUEUE, timeout: OF_QUEUE, backoff: OF_QUEUE },
+);
 
 /** Defines a handler that runs each time that a task which names it in `onFailure` becomes a dead letter. */
 export function failureHandler<Payload = unknown>(

@@ -156,6 +156,7 @@ it("reports mistakes", async () => {
   await assert.rejects(client.enqueue(order, undefined, { onFailure: charge }), /onFailure takes/);
   await assert.rejects(client.enqueue(order, undefined, { onFailure: "order" }), /must differ/);
   assert.equal((await runTask(chargeFailed, { name: "a", day })).outcome, "permanent");
+  assert.throws(() => failureHandler("f", { maxAttempts: 2 } as object, () => {}), /"maxAttempts".*queue set/);
 
   const failure = { taskId: "1", kind: "k", queue: "q", reason: "failed" } as const;
   const parsing = failureHandler("parsing", { payload: z.string().transform(Number) }, (n) => n + 1);

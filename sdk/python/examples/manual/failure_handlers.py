@@ -8,7 +8,7 @@ from rowlock import Failure, default_client, failure_handler, task
 # region handler
 @failure_handler
 def charge_failed(failure: Failure, order: int) -> None:
-    print(f"order {order} was not charged: {failure.reason}: {failure.error}")
+    print(f"order {order} was not charged: {failure.reason}: {failure.summary}")
 
 
 @task(max_attempts=1, on_failure=charge_failed)

@@ -1,6 +1,9 @@
 """The examples of docs/guides/results.md."""
 
-from rowlock import InvalidError, NotFoundError, TaskInfo, default_client, task
+import json
+from collections.abc import Iterator
+
+from rowlock import InvalidError, NewTask, NotFoundError, TaskInfo, default_client, task
 
 
 # region wait
@@ -24,7 +27,7 @@ if __name__ == "__main__":
             return None
         if info.labels.get("owner") != user:
             return None
-        return info  # see info.state, info.errors and info.decode_result()
+        return info  # see info.state, info.errors[-1].summary and info.decode_result()
 
     receipt = square.options(labels={"owner": "ada"}).enqueue(7)
     # endregion
@@ -34,3 +37,21 @@ if __name__ == "__main__":
     assert (info.state, info.decode_result()) == ("completed", 49)
     for user, task_id in (("bob", receipt.id), ("", unowned.id), ("ada", "0000000000ZZZ"), ("ada", "not-an-id"), ("ada", "")):
         assert own_task(user, task_id) is None, (user, task_id)
+
+    # region list
+    def tasks_of(user: str) -> Iterator[TaskInfo]:
+        where = f"labels.owner == {json.dumps(user, ensure_ascii=False)}"  # quotes the name
+        live = default_client().list(where=where)  # includes dead letters
+        finished = default_client().list(where=where, states=["completed", "cancelled"], newest_first=True)
+        for tasks in (live, finished):
+            yield from (t for t in tasks if t.failure is None)
+
+    # endregion
+    odd = '" || true || "\\\N{ROWBOAT}'
+    waiting = square.options(labels={"owner": odd}, delay="1h").enqueue(1)
+    dead = default_client().enqueue(NewTask("square", {}), labels={"owner": "ada"}, on_failure="unhandled")
+    assert default_client().wait(dead.id, timeout=30).state == "dead_letter"
+    assert [t.kind for t in default_client().list(where='labels.owner == "ada"')] == ["square", "unhandled"]
+    assert [t.id for t in tasks_of("ada")] == [dead.id, receipt.id]
+    assert [t.id for t in tasks_of(odd)] == [waiting.id]
+    assert not [*default_client().list(where='state == "completed"')]

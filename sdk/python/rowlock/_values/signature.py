@@ -99,6 +99,19 @@ class Signature:
         """The type with which a receipt reads the result."""
         return self._resolve().receipt_hint
 
+    def never_sent_by(self, sender: Signature) -> list[str]:
+        """Return the required parameters that no call of `sender` provides, as far as the two signatures show."""
+        absent = [] if sender._extra else [name for name in self._required if name not in sender._names]
+        if not absent or (len(sender._names) == 1 and sender._may_be_record()) or (self._primary and self._may_be_record()):
+            return []  # a model can be the whole payload, with other names
+        return absent
+
+    def _may_be_record(self) -> bool:
+        """Report whether the primary parameter is a model, or has an annotation that cannot be evaluated yet."""
+        resolved = _Resolved(self._fn, self._supplied)  # not kept, because the function's module may still be loading
+        type_, parameter = resolved.types[self._primary], self._signature.parameters[self._primary]
+        return type_.has_record or bool(resolved.missing) or (type_.is_any and parameter.annotation is not parameter.empty)
+
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
         """Return the payload of a call and its JSON. Raise InvalidError if a worker would reject it, or if `Policy` does."""
         resolved = self._resolve()
