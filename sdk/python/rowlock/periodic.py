@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from rowlock._options import of_schedule, suggestion
+from rowlock._options import suggestion
 from rowlock.client import Client, default_client
 from rowlock.errors import InvalidError, NotFoundError
 from rowlock.options import NewTask
@@ -29,7 +29,7 @@ def schedule(name: str, expression: str, task: NewTask | Graph, **options: Unpac
     if unknown := options.keys() - (ScheduleOptions.__annotations__.keys() - {"preview_only"}):
         hint = suggestion(min(unknown), ScheduleOptions.__annotations__)
         raise InvalidError(f"schedule {name} has no option {', '.join(sorted(unknown))}{hint}")
-    declaration = (expression, task, cast("ScheduleOptions", of_schedule(name, options)))
+    declaration = (expression, task, options)
     if _declared.setdefault(name, declaration) != declaration:
         raise InvalidError(f"schedule {name} is declared twice with different settings")
 

@@ -81,13 +81,14 @@ class Declarations(unittest.TestCase):
         schedule("utc", "@daily", NewTask("x"), in_zone=timezone.utc)
         apply_schedules(self.client)
         self.assertEqual([s.spec.time_zone or "UTC" for s in self.client.schedules.list()], ["Europe/Berlin", "UTC"])
-        for call in (schedule, self.client.schedules.put):
-            for options, error in [
-                ({"ending_at": date(2097, 12, 20)}, r"ending_at .* is a date.*datetime\(2097, 12, 20, 23, 59, 59, tzinfo"),
-                ({"starting_at": "2097-01-02"}, r"starting_at .* is a date.*datetime\(2097, 1, 2, tzinfo"),
-                ({"in_zone": timezone(timedelta(hours=1), "CET")}, "needs a ZoneInfo"),
-            ]:
-                self.assertRaisesRegex(InvalidError, error, call, "s", "@daily", NewTask("x"), **options)
+        for options, error in [
+            ({"ending_at": date(2097, 12, 20)}, r"ending_at .* is a date.*datetime\(2097, 12, 20, 23, 59, 59, tzinfo"),
+            ({"starting_at": "2097-01-02"}, r"starting_at .* is a date.*datetime\(2097, 1, 2, tzinfo"),
+            ({"in_zone": timezone(timedelta(hours=1), "CET")}, "needs a ZoneInfo"),
+        ]:
+            self.assertRaisesRegex(InvalidError, error, self.client.schedules.put, "s", "@daily", NewTask("x"), **options)
+        schedule("dated", "@daily", NewTask("x"), ending_at=date(2097, 12, 20))  # a worker that only imports it keeps working
+        self.assertRaisesRegex(InvalidError, "ending_at .* is a date", apply_schedules, self.client)
         self.assertRaisesRegex(InvalidError, "no time zone", self.client.enqueue, "x", run_at=date(2097, 1, 2))
 
     def test_an_invalid_declaration_changes_nothing(self):
