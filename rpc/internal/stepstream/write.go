@@ -55,8 +55,10 @@ var (
 	errLevel = fault.New(codes.FailedPrecondition, "feature_level",
 		"the streams of steps require feature level %d: finish upgrading all members", task.LevelStreams)
 	errNoOutput = fault.New(codes.FailedPrecondition, "no_output", "the leader is not storing task output: it is disabled, or the disk is nearly full")
-	errStreams  = fault.New(codes.ResourceExhausted, "too_many_streams", "too many steps are streaming (limit %d)", maxStreams)
-	errFull     = fault.New(codes.ResourceExhausted, "stream_full", "the step has streamed too much text (limit %d MiB)", maxRunBytes>>20)
+	errStreams  = fault.New(codes.ResourceExhausted, "too_many_streams",
+		"too many steps are streaming (limit %d): finish the step without its stream", maxStreams)
+	errFull = fault.New(codes.ResourceExhausted, "stream_full",
+		"the step has streamed too much text (limit %d MiB): stop streaming, and store a larger text elsewhere", maxRunBytes>>20)
 )
 
 // Write stores chunks. One refused write does not affect the others.
