@@ -1,7 +1,7 @@
 """A stand-in for a language model, which speaks the streaming chat-completions protocol on loopback. Run `python3 model.py`.
 
-It answers "refund 7" and "list 3 orders" with a tool call, and repeats any other message. As with a real model, no two answers are
-the same. `POST /control` changes the fields of `Control`, and `GET /control` returns them.
+It answers "refund 7", "refund 7,8" and "list 3 orders" with tool calls, and repeats any other message. As with a real model, no two
+answers are the same. `POST /control` changes the fields of `Control`, and `GET /control` returns them.
 """
 
 import json
@@ -35,8 +35,9 @@ def deltas(number: int, messages: list[dict[str, Any]]) -> Iterator[dict[str, An
     if role == "user" and (match := re.match(r"(refund|list) (\S+)", text, re.IGNORECASE)):
         name, parameter = ("refund", "order") if match[1].lower() == "refund" else ("list_orders", "limit")
         function = {"name": name, "arguments": f'{{"{parameter}": '}
-        yield {"tool_calls": [{"index": 0, "id": f"call_{number}", "type": "function", "function": function}]}
-        yield {"tool_calls": [{"index": 0, "function": {"arguments": match[2] + "}"}}]}
+        for index, value in enumerate(match[2].split(",")):
+            yield {"tool_calls": [{"index": index, "id": f"call_{number}_{index}", "type": "function", "function": function}]}
+            yield {"tool_calls": [{"index": index, "function": {"arguments": value + "}"}}]}
         return
     for word in re.findall(r"\s*\S+", f"Answer {number}. {'The tool' if role == 'tool' else 'You'} said: {text[:300]}"):
         yield {"content": word}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -189,6 +190,13 @@ func (s *chatSite) post(t *testing.T, route, body string) {
 func (s *chatSite) chatID(t *testing.T) string {
 	t.Helper()
 	return ask[string](t, s.browser, `new URLSearchParams(location.search).get("chat")`)
+}
+
+// rerun repeats a finished chat from a step, and opens the new chat.
+func (s *chatSite) rerun(t *testing.T, id, step string) {
+	t.Helper()
+	ids := regexp.MustCompile(`\b[0-9A-Z]{13}\b`).FindAllString(s.cli(t, "task", "retry", id, "--from-step", step), -1)
+	s.do(t, chromedp.Navigate(s.url+"/?chat="+slices.Max(ids)))
 }
 
 // previews waits until the unfinished answer is exactly the text.

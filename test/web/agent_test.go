@@ -18,6 +18,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/process"
 )
 
 // TestAgentExampleSurvivesKillsAndIsRerun kills the worker and then the leader during an answer. An operator then reads the finished chat, and
@@ -67,8 +68,7 @@ func TestAgentExampleSurvivesKillsAndIsRerun(t *testing.T) {
 			t.Fatalf("got the entry %s with %s, want the model's answer, of more than 256 bytes", got.Name, got.Value)
 		}
 
-		retried := regexp.MustCompile(`\b[0-9A-Z]{13}\b`).FindAllString(s.cli(t, "task", "retry", id, "--from-step", journal[2].Name), -1)
-		s.do(t, chromedp.Navigate(s.url+"/?chat="+retried[len(retried)-1]))
+		s.rerun(t, id, journal[2].Name)
 		s.see(t, "This chat has ended (completed).")
 		s.shows(t, question, answer(calls+1))
 	})
@@ -85,7 +85,7 @@ func TestAgentExampleAsksForApproval(t *testing.T) {
 		s.say(t, "refund 8")
 		s.see(t, `Run refund with {"order": 8}?`)
 		// A late approval of the first refund does not approve the second.
-		s.post(t, "approval", `{"call": "turn/0/0/call_1", "approved": true}`)
+		s.post(t, "approval", `{"call": "turn/0/0/call_1_0", "approved": true}`)
 		s.click(t, "Reject")
 		s.see(t, "Answer 4. The tool said: The user rejected the call.")
 
@@ -95,11 +95,156 @@ func TestAgentExampleAsksForApproval(t *testing.T) {
 		s.see(t, "Answer 6. The tool said: Refunded order 9.")
 		s.say(t, "list many orders")
 		s.see(t, "Answer 8. The tool said: The arguments are invalid.")
-		got := regexp.MustCompile(`refund of .*`).FindAllString(worker.Stdout.String(), -1)
-		if want := []string{"refund of order 9 with key " + s.chatID(t) + "/turn/2/0/call_5"}; !slices.Equal(got, want) {
-			t.Errorf("got the refunds %q, want %q", got, want)
+		s.say(t, "refund abc") // asks for no approval
+		s.see(t, "Answer 10. The tool said: The arguments are invalid.")
+		if got := refunds(t, worker, 1); len(got) != 1 || got[0].order != "9" {
+			t.Errorf("got the refunds %q, want only that of order 9", got)
 		}
 		s.quiet(t)
+	})
+}
+
+type payout struct{ order, key string }
+
+// refunds waits until the worker has reported at least n refunds, and returns them all.
+func refunds(t *testing.T, worker *process.Process, n int) (all []payout) {
+	t.Helper()
+	line := regexp.MustCompile(`refund of order (\d+) with key (.+)\n`)
+	eventually.Within(t, waitTimeout, "the refunds", func() bool {
+		all = nil
+		for _, match := range line.FindAllStringSubmatch(worker.Stdout.String(), -1) {
+			all = append(all, payout{match[1], match[2]})
+		}
+		return len(all) >= n
+	})
+	return all
+}
+
+func TestAgentExampleAnswersOneQuestionAtATime(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		const center = `((r) => [r.x + r.width / 2, r.y + r.height / 2])(document.getElementById("approve").getBoundingClientRect())`
+		// ignores checks that the page makes no request for an action. It intercepts requests, so that a failure does not affect the next check.
+		ignores := func(what string, actions ...chromedp.Action[chromedp.Void]) {
+			t.Helper()
+			ask[chromedp.Void](t, s.browser, `window.sent = []; window.original = fetch; window.fetch = (path) => new Promise(() => sent.push(path)); void 0`)
+			s.do(t, actions...)
+			if got := ask[[]string](t, s.browser, `window.fetch = original; sent`); len(got) > 0 {
+				t.Errorf("%s sent %q, want no request", what, got)
+			}
+		}
+		s.startWorker(t)
+		s.say(t, "refund 7,8")
+		s.see(t, `Run refund with {"order": 7}?`)
+		first := ask[[]float64](t, s.browser, center)
+		s.click(t, "Approve")
+		s.see(t, `Run refund with {"order": 8}?`)
+		second := ask[[]float64](t, s.browser, center)
+		ignores("Enter", chromedp.KeyEvent("\r"))
+		ignores("another click in the same place", chromedp.MouseClickXY(first[0], first[1]))
+		ignores("the second click of a double-click", chromedp.MouseClickXY(second[0], second[1], chromedp.ClickCount(2)))
+		ask[chromedp.Void](t, s.browser, `document.getElementById("text").focus()`)
+		ignores("a message during the question", chromedp.KeyEvent("hi\r"))
+
+		s.click(t, "Reject")
+		s.see(t, "Answer 2. The tool said: The user rejected the call.")
+		s.click(t, "Send")
+		s.see(t, "Answer 3. You said: hi")
+	})
+}
+
+// TestAgentExampleRerunsALongChat reads and reruns a chat of seven turns as the guide describes.
+func TestAgentExampleRerunsALongChat(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		approve := func() {
+			t.Helper()
+			for _, order := range []string{"7", "8"} {
+				s.see(t, `Run refund with {"order": `+order)
+				s.click(t, "Approve")
+			}
+		}
+		worker := s.startWorker(t)
+		for turn := range 5 {
+			s.say(t, fmt.Sprint("message ", turn))
+			s.see(t, fmt.Sprint("You said: message ", turn))
+		}
+		s.say(t, "refund 7,8")
+		approve()
+		s.see(t, "Answer 7. The tool said: Refunded order 8.")
+		s.control(t, `{"pause_after": 10}`)
+		s.say(t, "a b c d e f g")
+		s.previews(t, "Answer 8. You said: a b c d e f")
+		s.click(t, "Stop")
+		s.say(t, "/end")
+		s.see(t, "This chat has ended (completed).")
+
+		id := s.chatID(t)
+		type entry struct {
+			Name  string
+			Value json.RawMessage
+		}
+		var entries []entry
+		must(t, json.Unmarshal([]byte(s.cli(t, "task", "steps", id, "-o", "json")), &entries))
+		if !slices.ContainsFunc(entries, func(e entry) bool {
+			return e.Name == "view" && strings.Contains(string(e.Value), "message 0") && strings.Contains(string(e.Value), "(Stopped.)")
+		}) {
+			t.Error("the checkpoint view lacks the first or the last turn")
+		}
+		s.rerun(t, id, "turn/5/0/model")
+		approve()
+		s.see(t, "This chat has ended (completed).")
+		for _, text := range []string{"You said: message 0", "Answer 10. The tool said: Refunded order 8.", "(Stopped.)"} {
+			s.see(t, text)
+		}
+		if got := refunds(t, worker, 4); !slices.Equal(got[:2], got[2:]) || got[0].key == got[1].key {
+			t.Errorf("got the refunds %q, want one key for each order", got)
+		}
+	})
+}
+
+func TestAgentExampleIgnoresRepeatedRequests(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		// The worker starts last, so that no answer disables Send.
+		ask[chromedp.Void](t, s.browser, `document.getElementById("text").value = "one";
+			Promise.all([1, 2].map(() => document.getElementById("form").onsubmit(new Event("submit")))).then(() => {})`)
+		s.say(t, "one") // the user means to repeat it
+		ask[chromedp.Void](t, s.browser, `{
+			const original = fetch;
+			window.fetch = async (...request) => { window.fetch = original; await original(...request); throw new Error("The response was lost."); };
+			document.getElementById("text").value = "two";
+		}`)
+		s.click(t, "Send")
+		s.see(t, "The response was lost.")
+		s.say(t, "two")
+		s.say(t, "/end")
+		var chats []struct{ ID string }
+		must(t, json.Unmarshal([]byte(s.cli(t, "task", "list", "--queue", "chat", "-o", "json")), &chats))
+		if len(chats) != 1 {
+			t.Errorf("got the chats %v, want one", chats)
+		}
+		s.startWorker(t)
+		s.see(t, "This chat has ended (completed).")
+		s.shows(t, "one", "Answer 1. You said: one", "one", "Answer 2. You said: one", "two", "Answer 3. You said: two")
+
+		_, ada := fetchAs(t, "ada", "POST", s.url+"/chats", `{"id": "1"}`)
+		if _, bob := fetchAs(t, "bob", "POST", s.url+"/chats", `{"id": "1"}`); ada == bob {
+			t.Errorf("two users with the same request ID both got %s, want a chat for each", ada)
+		}
+	})
+}
+
+func TestAgentExampleWorksInSevenTabs(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.say(t, "first")
+		s.shows(t, "first", "Answer 1. You said: first")
+		for range 6 {
+			ask[chromedp.Void](t, s.browser, `void (window.tabs ??= []).unshift(open(location.href))`)
+			s.until(t, "the chat in a new tab", `tabs[0].document.body?.innerText.includes("Answer 1.")`)
+		}
+		ask[chromedp.Void](t, s.browser, `tabs[0].document.getElementById("text").value = "second"; tabs[0].document.getElementById("form").requestSubmit()`)
+		s.until(t, "the answer in the last tab", `tabs[0].document.body.innerText.includes("Answer 2.")`)
+		ask[chromedp.Void](t, s.browser, `tabs.forEach((tab) => tab.close())`)
+		s.shows(t, "first", "Answer 1. You said: first", "second", "Answer 2. You said: second")
 	})
 }
 
@@ -165,7 +310,7 @@ func TestAgentExamplePageReloadsDuringAnAnswer(t *testing.T) {
 		s.say(t, "hello")
 		s.shows(t, "hello", "Answer 1. You said: hello")
 		// The field cannot hold line breaks, which separate server-sent events.
-		s.post(t, "message", `{"text": `+quote(text)+`}`)
+		s.post(t, "message", `{"id": "1", "text": `+quote(text)+`}`)
 		s.previews(t, "Answer 2. You said: <b>é</b>\n\n<img")
 		s.do(t, chromedp.Reload())
 		s.previews(t, "Answer 2. You said: <b>é</b>\n\n<img")
@@ -180,7 +325,7 @@ func TestAgentExamplePageReloadsDuringAnAnswer(t *testing.T) {
 
 func TestAgentExampleRefusesAnotherUsersChat(t *testing.T) {
 	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
-		_, created := fetchAs(t, "ada", "POST", s.url+"/chats", "{}")
+		_, created := fetchAs(t, "ada", "POST", s.url+"/chats", `{"id": "1"}`)
 		var chat struct{ ID string }
 		must(t, json.Unmarshal([]byte(created), &chat))
 		info, err := s.client.Get(t.Context(), chat.ID)
@@ -188,8 +333,8 @@ func TestAgentExampleRefusesAnotherUsersChat(t *testing.T) {
 		other := strings.TrimSpace(s.cli(t, "enqueue", "billing", "--label", "owner="+info.Labels["owner"]))
 		routes := []struct{ method, path, body string }{
 			{"GET", "/events", ""},
-			{"POST", "/message", `{"text": "hello"}`},
-			{"POST", "/approval", `{"call": "turn/0/0/call_1", "approved": true}`},
+			{"POST", "/message", `{"id": "1", "text": "hello"}`},
+			{"POST", "/approval", `{"call": "turn/0/0/call_1_0", "approved": true}`},
 			{"POST", "/stop", `{"turn": 0}`},
 		}
 		expect := func(session, id string, want int) {
@@ -204,8 +349,9 @@ func TestAgentExampleRefusesAnotherUsersChat(t *testing.T) {
 		expect("", chat.ID, http.StatusUnauthorized)
 		expect("ada", other, http.StatusNotFound)
 		expect("ada", "00000000ZZZZZ", http.StatusNotFound)
+		expect("ada", "nope", http.StatusNotFound)
 		for _, route := range routes[1:] {
-			for _, body := range []string{"{", "{}", `{"text": "", "call": "a", "approved": "no", "turn": "a"}`} {
+			for _, body := range []string{"{", "{}", `{"id": "1", "text": "", "call": "a", "approved": "no", "turn": "a"}`} {
 				if got, _ := fetchAs(t, "ada", route.method, s.url+"/chats/"+chat.ID+route.path, body); got != http.StatusBadRequest {
 					t.Errorf("%s with %s: got status %d, want 400", route.path, body, got)
 				}
@@ -220,6 +366,7 @@ func TestAgentExampleRefusesAnotherUsersChat(t *testing.T) {
 		expect("ada", chat.ID, http.StatusOK)
 		s.cli(t, "task", "cancel", chat.ID)
 		routes = routes[1:2]
+		routes[0].body = `{"id": "2", "text": "hello"}`
 		expect("ada", chat.ID, http.StatusConflict)
 	})
 }

@@ -7,7 +7,7 @@ from typing import Any
 from rowlock import ChildFailed, SignalTimeout, StepFailed, steps, task
 
 from llm import Message, ask_model
-from tools import NEED_APPROVAL, run_tool
+from tools import NEED_APPROVAL, mistake_in, run_tool
 
 View = steps.Cursor[dict[str, Any]]  # what the page shows
 
@@ -70,12 +70,14 @@ def use_tool(call: str, function: dict[str, str], messages: list[Message], view:
     tool, arguments = function["name"], function["arguments"]
     try:
         # region approval
+        if mistake := mistake_in(tool, arguments):
+            return mistake
         if tool in NEED_APPROVAL:
             view.save({"messages": messages, "approval": {"call": call, "question": f"Run {tool} with {arguments}?"}})
             if not steps.wait(f"{call}/approval", "1d", into=bool):
                 return "The user rejected the call."
             view.save({"messages": messages})
-        return steps.run(call, run_tool, tool, arguments, steps.idempotency_key(call), max_attempts=3)
+        return steps.run(call, run_tool, tool, arguments, max_attempts=3)
         # endregion
     except SignalTimeout:
         return "The user did not approve the call in time."

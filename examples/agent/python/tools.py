@@ -26,9 +26,10 @@ class Refund(BaseModel):
     order: int = Field(ge=1)
 
 
+SCHEMAS: dict[str, type[BaseModel]] = {"list_orders": ListOrders, "refund": Refund}
 TOOLS = [
     {"type": "function", "function": {"name": name, "description": schema.__doc__, "parameters": schema.model_json_schema()}}
-    for name, schema in (("list_orders", ListOrders), ("refund", Refund))
+    for name, schema in SCHEMAS.items()
 ]
 NEED_APPROVAL = {"refund"}
 
@@ -37,22 +38,30 @@ def list_orders(user: str, limit: int) -> str:
     return json.dumps([{"order": n, "item": "green tea"} for n in range(1, limit + 1)])
 
 
-def refund(user: str, order: int, key: str) -> str:
+def refund(user: str, order: int) -> str:
+    key = f"refund/{user}/{order}"  # not the step's key, which changes if the model is asked again
     print(f"{user}: refund of order {order} with key {key}", flush=True)  # a payment service ignores a repeated key
     return f"Refunded order {order}."
 
 
-def run_tool(name: str, arguments: str, key: str) -> str:
-    """Run a tool call. The model's mistakes become results, so that it can correct them."""
-    user = current_task().labels["owner"]
+def mistake_in(name: str, arguments: str) -> str | None:
+    """Describe what is wrong with a call, so that the model can correct it."""
+    if name not in SCHEMAS:
+        return "There is no such tool."
     try:
-        if name == "list_orders":
-            return store_if_large(list_orders(user, ListOrders.model_validate_json(arguments).limit))
-        if name == "refund":
-            return refund(user, Refund.model_validate_json(arguments).order, key)
+        SCHEMAS[name].model_validate_json(arguments)
     except ValidationError:
         return "The arguments are invalid."
-    return "There is no such tool."
+    return None
+
+
+def run_tool(name: str, arguments: str) -> str:
+    user = current_task().labels["owner"]
+    if name == "list_orders":
+        return store_if_large(list_orders(user, ListOrders.model_validate_json(arguments).limit))
+    if name == "refund":
+        return refund(user, Refund.model_validate_json(arguments).order)
+    raise NotImplementedError(name)
 
 
 def store_if_large(result: str) -> str:

@@ -19,7 +19,11 @@ client = default_client()
 routes = web.RouteTableDef()
 
 
-class Text(BaseModel):
+class Repeatable(BaseModel):
+    id: str = Field(min_length=1, max_length=36)  # the page sends the same ID if it repeats a request
+
+
+class Text(Repeatable):
     text: str = Field(min_length=1, max_length=4000)
 
 
@@ -42,10 +46,11 @@ def user_of(request: web.Request) -> str:
 # region owner
 async def own_chat(request: web.Request) -> str:
     user = user_of(request)
-    found = await client.aget(request.match_info["id"])
-    if found.queue != "chat" or found.labels.get("owner") != user:
-        raise web.HTTPNotFound(text="There is no such chat.")
-    return found.id
+    with suppress(InvalidError, NotFoundError):
+        found = await client.aget(request.match_info["id"])
+        if found.queue == "chat" and found.labels.get("owner") == user:
+            return found.id
+    raise web.HTTPNotFound(text="There is no such chat.")
     # endregion
 
 
@@ -59,7 +64,10 @@ async def page(request: web.Request) -> web.StreamResponse:
 
 @routes.post("/chats")
 async def create(request: web.Request) -> web.Response:
-    receipt = await chat.options(labels={"owner": user_of(request)}).aenqueue()
+    user = user_of(request)
+    body = Repeatable.model_validate_json(await request.read())
+    request_id = hashlib.sha256(f"{user}/{body.id}".encode()).hexdigest()  # at most 64 bytes
+    receipt = await chat.options(labels={"owner": user}, request_id=request_id).aenqueue()
     return web.json_response({"id": receipt.id})
 
 
@@ -67,7 +75,7 @@ async def create(request: web.Request) -> web.Response:
 async def message(request: web.Request) -> web.Response:
     chat_id = await own_chat(request)
     body = Text.model_validate_json(await request.read())
-    await client.asend(chat_id, "inbox", body.text)
+    await client.asend(chat_id, "inbox", body.text, message_id=f"inbox/{body.id}")
     return web.json_response({})
 
 

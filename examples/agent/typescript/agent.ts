@@ -1,7 +1,7 @@
 // A support agent. Each chat is one task.
 import { type Checkpoint, ChildFailed, SignalTimeout, StepFailed, steps, task } from "@rowlock/sdk";
 import { askModel, type Message, type Reply } from "./llm.js";
-import { NEED_APPROVAL, runTool } from "./tools.js";
+import { mistakeIn, NEED_APPROVAL, runTool } from "./tools.js";
 
 /** What the page shows. */
 export interface View {
@@ -68,12 +68,14 @@ async function useTool(
 ): Promise<string> {
   try {
     // #region approval
+    const mistake = mistakeIn(tool, args);
+    if (mistake) return mistake;
     if (NEED_APPROVAL.has(tool)) {
       await view.save({ messages, approval: { call, question: `Run ${tool} with ${args}?` } });
       if (!(await steps.wait<boolean>(`${call}/approval`, "1d"))) return "The user rejected the call.";
       await view.save({ messages });
     }
-    return await steps.run(call, (key) => runTool(tool, args, key), { maxAttempts: 3 });
+    return await steps.run(call, () => runTool(tool, args), { maxAttempts: 3 });
     // #endregion
   } catch (e) {
     if (e instanceof SignalTimeout) return "The user did not approve the call in time.";

@@ -9,40 +9,44 @@ import { z } from "zod";
 
 const FILES = process.env.AGENT_FILES ?? "files"; // in production, a bucket that all workers share
 
-const ListOrders = z.object({ limit: z.int().min(1).max(100_000) });
-const Refund = z.object({ order: z.int().min(1) });
+const ListOrders = z.object({ limit: z.int().min(1).max(100_000) }).describe("List the user's latest orders.");
+const Refund = z.object({ order: z.int().min(1) }).describe("Refund an order.");
 
-function tool(name: string, description: string, schema: z.ZodType): ChatCompletionTool {
-  return { type: "function", function: { name, description, parameters: z.toJSONSchema(schema) } };
-}
-
-export const TOOLS = [
-  tool("list_orders", "List the user's latest orders.", ListOrders),
-  tool("refund", "Refund an order.", Refund),
-];
+const SCHEMAS = new Map<string, z.ZodType>(Object.entries({ list_orders: ListOrders, refund: Refund }));
+export const TOOLS: ChatCompletionTool[] = [...SCHEMAS].map(([name, schema]) => ({
+  type: "function",
+  function: { name, description: schema.description, parameters: z.toJSONSchema(schema) },
+}));
 export const NEED_APPROVAL = new Set(["refund"]);
 
 function listOrders(_user: string, limit: number): string {
   return JSON.stringify(Array.from({ length: limit }, (_, i) => ({ order: i + 1, item: "green tea" })));
 }
 
-function refund(user: string, order: number, key: string): string {
+function refund(user: string, order: number): string {
+  const key = `refund/${user}/${order}`; // not the step's key, which changes if the model is asked again
   console.log(`${user}: refund of order ${order} with key ${key}`); // a payment service ignores a repeated key
   return `Refunded order ${order}.`;
 }
 
-/** Runs a tool call. The model's mistakes become results, so that it can correct them. */
-export async function runTool(name: string, args: string, key: string): Promise<string> {
+/** Describes what is wrong with a call, so that the model can correct it. */
+export function mistakeIn(name: string, args: string): string | undefined {
+  const schema = SCHEMAS.get(name);
+  if (!schema) return "There is no such tool.";
+  try {
+    schema.parse(JSON.parse(args));
+  } catch {
+    return "The arguments are invalid.";
+  }
+  return undefined;
+}
+
+export async function runTool(name: string, args: string): Promise<string> {
   const user = currentTask()?.labels.owner;
   if (!user) throw new Error("the chat has no owner");
-  try {
-    if (name === "list_orders") return await storeIfLarge(listOrders(user, ListOrders.parse(JSON.parse(args)).limit));
-    if (name === "refund") return refund(user, Refund.parse(JSON.parse(args)).order, key);
-  } catch (e) {
-    if (e instanceof SyntaxError || e instanceof z.ZodError) return "The arguments are invalid.";
-    throw e;
-  }
-  return "There is no such tool.";
+  if (name === "list_orders") return storeIfLarge(listOrders(user, ListOrders.parse(JSON.parse(args)).limit));
+  if (name === "refund") return refund(user, Refund.parse(JSON.parse(args)).order);
+  throw new Error(`${name} is not implemented`);
 }
 
 async function storeIfLarge(result: string): Promise<string> {

@@ -9,7 +9,8 @@ import { chat, type View } from "./agent.js";
 const client = new Client();
 const page = readFileSync(new URL("../index.html", import.meta.url));
 
-const Text = z.object({ text: z.string().min(1).max(4000) });
+const Repeatable = z.object({ id: z.string().min(1).max(36) }); // the page sends the same ID if it repeats a request
+const Text = Repeatable.extend({ text: z.string().min(1).max(4000) });
 const Approval = z.object({ call: z.string(), approved: z.boolean() });
 const Stop = z.object({ turn: z.int() });
 
@@ -36,8 +37,10 @@ function userOf(request: IncomingMessage): string {
 // #region owner
 async function ownChat(request: IncomingMessage, id: string): Promise<string> {
   const user = userOf(request);
-  const found = await client.get(id);
-  if (found.queue !== "chat" || found.labels?.owner !== user) throw new HttpError(404, "There is no such chat.");
+  const found = await client.get(id).catch((e) => {
+    if (!RowlockError.is(e, "invalid") && !RowlockError.is(e, "not_found")) throw e;
+  });
+  if (found?.queue !== "chat" || found.labels?.owner !== user) throw new HttpError(404, "There is no such chat.");
   return found.id;
 }
 // #endregion
@@ -60,18 +63,23 @@ async function route(request: IncomingMessage, response: ServerResponse): Promis
     return void response.setHeader("Content-Type", "text/html").end(page);
   }
   if (target === "POST /chats") {
-    const { id } = await client.enqueue(chat, undefined, { labels: { owner: userOf(request) } });
+    const owner = userOf(request);
+    const body = await bodyOf(request, Repeatable);
+    const requestId = createHash("sha256").update(`${owner}/${body.id}`).digest("hex"); // at most 64 bytes
+    const { id } = await client.enqueue(chat, undefined, { labels: { owner }, requestId });
     return json({ id });
   }
-  const [, method, id, action] = target.match(/^(\w+) \/chats\/(\w+)\/(\w+)$/) ?? [];
+  const [, method, id, action] = target.match(/^(\w+) \/chats\/([^/]+)\/(\w+)$/) ?? [];
   if (!id) throw new HttpError(404, "There is no such page.");
   const chatId = await ownChat(request, id);
   switch (`${method} ${action}`) {
     case "GET events":
       return events(chatId, response);
-    case "POST message":
-      await client.send(chatId, "inbox", (await bodyOf(request, Text)).text);
+    case "POST message": {
+      const body = await bodyOf(request, Text);
+      await client.send(chatId, "inbox", body.text, { messageId: `inbox/${body.id}` });
       return json({});
+    }
     case "POST approval": {
       const { call, approved } = await bodyOf(request, Approval);
       await client.signal(chatId, `${call}/approval`, approved);
