@@ -164,8 +164,9 @@ func TestEveryPathIsListed(t *testing.T) {
 	paths := 0
 	for i, d := 0, reflect.ValueOf(Dir("")); i < d.NumMethod(); i++ {
 		if path, ok := d.Method(i).Interface().(func() string); ok {
-			if paths++; !slices.Contains(usedNames(), path()) {
-				t.Errorf("%s is missing from usedNames", path())
+			name, _, _ := strings.Cut(path(), string(filepath.Separator))
+			if paths++; !slices.Contains(usedNames(), name) {
+				t.Errorf("%s is missing from usedNames", name)
 			}
 		}
 	}
