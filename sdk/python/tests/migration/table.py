@@ -267,6 +267,18 @@ class Table(unittest.TestCase):
         receipts = client.enqueue_many(new.act.new(self.new, n) for n in range(3))
         self.assertEqual(celery.group(old.act.s(self.old, n) for n in range(3))().get(WAIT), [r.result(WAIT) for r in receipts])
 
+    @rows("Task.on_failure, task_failure")
+    def test_failure_handler(self):
+        self.assertRaises(exceptions.TaskRevokedError, old.handled.apply_async([self.old], countdown=2, expires=1).get, WAIT)
+        old.handled.delay(self.old)
+        new.handled.enqueue(self.new)
+        self.await_runs()
+        self.assertEqual(self.runs(), (["KeyError"], [["attempts_exhausted", "KeyError: 'name'", True]]))
+        expired = new.handled.options(queue=self.queue, ttl=0.1).enqueue(self.new).wait(WAIT)
+        with running(*WORKER, "--queues", self.queue):
+            eventually("the second handler", lambda: len(ledger.read(self.new)) == 2)
+        self.assertEqual([expired.reason, ledger.read(self.new)[1][0]], ["expired", "expired"])
+
     @rows("link_error")
     def test_error_callback(self):
         old.act.apply_async([self.old, "KeyError"], link_error=old.on_error.s())

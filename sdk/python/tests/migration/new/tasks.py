@@ -48,6 +48,16 @@ def receive():
     return current_task().parent("a").decode()
 
 
+@rowlock.failure_handler
+def failed(failure: rowlock.Failure, key):
+    ledger.note(key, [failure.reason, failure.summary, current_task().id != failure.task_id])
+
+
+@task(max_attempts=1, on_failure=failed)
+def handled(key):
+    raise KeyError("name")
+
+
 @task
 def nest(key):
     act.enqueue(key, "inner")

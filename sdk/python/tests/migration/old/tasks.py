@@ -55,6 +55,17 @@ def on_error(request, error, traceback):
     ledger.note(request.args[0], type(error).__name__)
 
 
+@app.task(name="handled")
+def handled(key):
+    raise KeyError
+
+
+@signals.task_failure.connect
+def failed(sender, exception, args, **_):
+    if sender.name == "handled":
+        ledger.note(args[0], type(exception).__name__)
+
+
 @app.task
 def nest(key):
     act.delay(key, "inner")
