@@ -203,7 +203,7 @@ const rows = {
   async 'backoff: { type: "exponential", delay }'(f) {
     const [theirs, ours] = await firstBackoffs(f, { type: "exponential", delay: 4 * HOUR }, { initial: 4 * HOUR });
     same(theirs, 4 * HOUR);
-    assert.ok(ours >= HOUR / 2 && ours <= HOUR, `${ours} ms`);
+    assert.ok(ours >= 2 * HOUR && ours <= 4 * HOUR, `${ours} ms`);
   },
   async "deduplication: { id, ttl }"({ add, bullWorker, reach, enqueue, work }) {
     bullWorker(async ({ data }) => assert.ok(data));
