@@ -233,6 +233,8 @@ const (
 	OutcomeSuspend
 	// OutcomeLost ends a lease that its worker no longer lists. Only the leader proposes it. It requires LevelLostLeases.
 	OutcomeLost
+	// OutcomeUnstarted releases a task whose handler was never called, and undoes its lease. It requires LevelUnstarted.
+	OutcomeUnstarted
 
 	outcomeCount
 )

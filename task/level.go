@@ -8,7 +8,7 @@ import "github.com/rowlock/rowlock/internal/base/protocol"
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
-const SupportedLevel = level10
+const SupportedLevel = level11
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
@@ -230,7 +230,7 @@ const (
 	levelUnreachedTime = level9
 )
 
-// Level 10 has not been released.
+// Level 10 was released in 0.8.0.
 const (
 	level10 uint32 = 10
 	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see schedule_retry.go.
@@ -262,4 +262,16 @@ const (
 	LevelStreams uint32 = protocol.LevelStreams
 	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
 	LevelEnqueuer = level10
+)
+
+// Level 11 has not been released.
+const (
+	level11 uint32 = 11
+
+	// LevelUnstarted introduces OutcomeUnstarted; see lease_undo.go.
+	LevelUnstarted uint32 = protocol.LevelUnstarted
+	// levelFairTime introduces QueueSettings.Fairness; see fair_time.go.
+	levelFairTime uint32 = protocol.LevelFairTime
+	// levelBegunFirst introduces QueueSettings.BegunFirst; see begun_first.go.
+	levelBegunFirst uint32 = protocol.LevelBegunFirst
 )

@@ -56,6 +56,8 @@ func (t *NewTask) usesLevelFeatures() bool {
 // level returns the lowest feature level that supports the outcome.
 func (o *Outcome) level() uint32 {
 	switch {
+	case o.Kind == OutcomeUnstarted:
+		return LevelUnstarted
 	case o.missesSteps() || o.Hold != nil:
 		return max(LevelStepRepairs, LevelHolds)
 	case o.UsedSteps:

@@ -102,9 +102,13 @@ func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
 func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
 
-// level ignores a reset of DeadLetterRetention or KeepStepValues, which members of any level can apply by doing nothing.
+// level ignores a reset of the settings after level 3, which members of any level can apply by doing nothing.
 func (c *SetQueue) level() uint32 {
 	switch {
+	case c.Settings.Fairness != FairnessTurns:
+		return levelFairTime
+	case c.Settings.BegunFirst:
+		return levelBegunFirst
 	case c.Settings.DeadLetterRetention != 0:
 		return levelDeadLetterRetention
 	case c.Settings.KeepStepValues:
@@ -117,7 +121,7 @@ func (c *SetQueue) level() uint32 {
 
 func (c *SetQueue) apply(m *Machine) Result {
 	expires := c.Settings.DeadLetterRetention != 0
-	if expires && m.level < levelDeadLetterRetention || c.Settings.KeepStepValues && m.level < levelStepValues {
+	if need := c.level(); need > LevelFeatures && m.level < need { // released versions apply the settings of LevelFeatures at any level
 		return Result{Code: Invalid}
 	}
 	q, code := m.queueFor(c.Queue)

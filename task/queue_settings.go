@@ -36,7 +36,22 @@ type QueueSettings struct {
 	DeadLetterRetention Duration
 	// KeepStepValues makes the tasks that finish in this queue keep the values in their journals; see journal_history.go.
 	KeepStepValues bool
+	// Fairness says what the queue's fair keys share.
+	Fairness Fairness
+	// BegunFirst puts work that has begun before the other tasks of its priority and fair key; see begun_first.go.
+	BegunFirst bool
 }
+
+// Fairness says what the fair keys of a queue share.
+type Fairness uint8
+
+// The kinds of fairness.
+const (
+	// FairnessTurns shares the starts.
+	FairnessTurns Fairness = iota
+	// FairnessTime shares the workers' time, unless the queue has a rate; see fair_time.go.
+	FairnessTime
+)
 
 // KeyWeight is how many tasks of a fair key are leased in one turn (1 to 1000).
 type KeyWeight struct {
@@ -69,6 +84,8 @@ const (
 	FieldDeadLetterQueue
 	FieldDeadLetterRetention
 	FieldKeepStepValues
+	FieldFairness
+	FieldBegunFirst
 
 	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects dispatch.
 	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
@@ -131,6 +148,8 @@ var settingsFields = []struct {
 	{FieldDeadLetterQueue, func(to, from *QueueSettings) { to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue) }},
 	{FieldDeadLetterRetention, func(to, from *QueueSettings) { to.DeadLetterRetention = from.DeadLetterRetention }},
 	{FieldKeepStepValues, func(to, from *QueueSettings) { to.KeepStepValues = from.KeepStepValues }},
+	{FieldFairness, func(to, from *QueueSettings) { to.Fairness = from.Fairness }},
+	{FieldBegunFirst, func(to, from *QueueSettings) { to.BegunFirst = from.BegunFirst }},
 }
 
 // weightOf returns how many tasks of a fair key are leased in one turn.
@@ -183,6 +202,8 @@ const (
 	tagDeadLetterRetention
 	tagFailureStreak
 	tagKeepStepValues
+	tagFairnessTime
+	tagBegunFirst
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {
@@ -225,6 +246,12 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.KeepStepValues {
 		b = append(b, tagKeepStepValues)
 	}
+	if s.Fairness == FairnessTime {
+		b = append(b, tagFairnessTime)
+	}
+	if s.BegunFirst {
+		b = append(b, tagBegunFirst)
+	}
 	return b
 }
 
@@ -259,6 +286,10 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 		}
 	case tagKeepStepValues:
 		s.KeepStepValues = true
+	case tagFairnessTime:
+		s.Fairness = FairnessTime
+	case tagBegunFirst:
+		s.BegunFirst = true
 	default:
 		r.fail()
 	}

@@ -22,6 +22,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Fairness says which fair key gets a free slot.
+type QueueSettings_Fairness int32
+
+const (
+	// The keys take turns, so they share the starts.
+	QueueSettings_turns QueueSettings_Fairness = 0
+	// The key with the fewest running tasks for its weight, and then the one that has used the least slot time. A queue with a rate
+	// keeps turns. It requires feature level 11.
+	QueueSettings_time QueueSettings_Fairness = 1
+)
+
+// Enum value maps for QueueSettings_Fairness.
+var (
+	QueueSettings_Fairness_name = map[int32]string{
+		0: "turns",
+		1: "time",
+	}
+	QueueSettings_Fairness_value = map[string]int32{
+		"turns": 0,
+		"time":  1,
+	}
+)
+
+func (x QueueSettings_Fairness) Enum() *QueueSettings_Fairness {
+	p := new(QueueSettings_Fairness)
+	*p = x
+	return p
+}
+
+func (x QueueSettings_Fairness) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QueueSettings_Fairness) Descriptor() protoreflect.EnumDescriptor {
+	return file_rpc_rowlockv1_queue_proto_enumTypes[0].Descriptor()
+}
+
+func (QueueSettings_Fairness) Type() protoreflect.EnumType {
+	return &file_rpc_rowlockv1_queue_proto_enumTypes[0]
+}
+
+func (x QueueSettings_Fairness) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QueueSettings_Fairness.Descriptor instead.
+func (QueueSettings_Fairness) EnumDescriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{0, 0}
+}
+
 // QueueSettings holds a queue's task defaults and limits. A zero value selects the built-in default.
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -69,8 +119,13 @@ type QueueSettings struct {
 	// Tasks that finish in this queue keep the values in their journals, up to 1 MiB for each task. Otherwise they keep only checkpoints
 	// and values of up to 256 bytes. It requires feature level 10.
 	KeepStepValues bool `protobuf:"varint,20,opt,name=keep_step_values,json=keepStepValues,proto3" json:"keep_step_values,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the fair keys share. The default is turns.
+	Fairness QueueSettings_Fairness `protobuf:"varint,21,opt,name=fairness,proto3,enum=rowlock.v1.QueueSettings_Fairness" json:"fairness,omitempty"`
+	// Work that has begun goes before the other tasks of its priority and fair key: tasks that a signal or a child has woken, new children,
+	// and tasks whose parents have finished. It requires feature level 11.
+	BegunFirst    bool `protobuf:"varint,22,opt,name=begun_first,json=begunFirst,proto3" json:"begun_first,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -239,6 +294,20 @@ func (x *QueueSettings) GetDeadLetterRetentionSeconds() float64 {
 func (x *QueueSettings) GetKeepStepValues() bool {
 	if x != nil {
 		return x.KeepStepValues
+	}
+	return false
+}
+
+func (x *QueueSettings) GetFairness() QueueSettings_Fairness {
+	if x != nil {
+		return x.Fairness
+	}
+	return QueueSettings_turns
+}
+
+func (x *QueueSettings) GetBegunFirst() bool {
+	if x != nil {
+		return x.BegunFirst
 	}
 	return false
 }
@@ -2237,7 +2306,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xba\a\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xbc\b\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -2261,10 +2330,16 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x11 \x01(\x04R\bmaxBytes\x12*\n" +
 	"\x11dead_letter_queue\x18\x12 \x01(\tR\x0fdeadLetterQueue\x12A\n" +
 	"\x1ddead_letter_retention_seconds\x18\x13 \x01(\x01R\x1adeadLetterRetentionSeconds\x12(\n" +
-	"\x10keep_step_values\x18\x14 \x01(\bR\x0ekeepStepValues\x1a>\n" +
+	"\x10keep_step_values\x18\x14 \x01(\bR\x0ekeepStepValues\x12>\n" +
+	"\bfairness\x18\x15 \x01(\x0e2\".rowlock.v1.QueueSettings.FairnessR\bfairness\x12\x1f\n" +
+	"\vbegun_first\x18\x16 \x01(\bR\n" +
+	"begunFirst\x1a>\n" +
 	"\x10FairWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"S\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x1f\n" +
+	"\bFairness\x12\t\n" +
+	"\x05turns\x10\x00\x12\b\n" +
+	"\x04time\x10\x01\"S\n" +
 	"\x04Rate\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
@@ -2461,101 +2536,104 @@ func file_rpc_rowlockv1_queue_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_queue_proto_rawDescData
 }
 
+var file_rpc_rowlockv1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_rpc_rowlockv1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_rpc_rowlockv1_queue_proto_goTypes = []any{
-	(*QueueSettings)(nil),         // 0: rowlock.v1.QueueSettings
-	(*Rate)(nil),                  // 1: rowlock.v1.Rate
-	(*Queue)(nil),                 // 2: rowlock.v1.Queue
-	(*ListQueuesRequest)(nil),     // 3: rowlock.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 4: rowlock.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),       // 5: rowlock.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),      // 6: rowlock.v1.GetQueueResponse
-	(*SetQueueRequest)(nil),       // 7: rowlock.v1.SetQueueRequest
-	(*SetQueueResponse)(nil),      // 8: rowlock.v1.SetQueueResponse
-	(*PauseQueueRequest)(nil),     // 9: rowlock.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),    // 10: rowlock.v1.PauseQueueResponse
-	(*ResumeQueueRequest)(nil),    // 11: rowlock.v1.ResumeQueueRequest
-	(*ResumeQueueResponse)(nil),   // 12: rowlock.v1.ResumeQueueResponse
-	(*DrainQueueRequest)(nil),     // 13: rowlock.v1.DrainQueueRequest
-	(*DrainQueueResponse)(nil),    // 14: rowlock.v1.DrainQueueResponse
-	(*PurgeQueueRequest)(nil),     // 15: rowlock.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),    // 16: rowlock.v1.PurgeQueueResponse
-	(*DeleteQueueRequest)(nil),    // 17: rowlock.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),   // 18: rowlock.v1.DeleteQueueResponse
-	(*HoldTarget)(nil),            // 19: rowlock.v1.HoldTarget
-	(*Hold)(nil),                  // 20: rowlock.v1.Hold
-	(*HoldTasksRequest)(nil),      // 21: rowlock.v1.HoldTasksRequest
-	(*HoldTasksResponse)(nil),     // 22: rowlock.v1.HoldTasksResponse
-	(*LiftHoldRequest)(nil),       // 23: rowlock.v1.LiftHoldRequest
-	(*LiftHoldResponse)(nil),      // 24: rowlock.v1.LiftHoldResponse
-	(*KeyLimits)(nil),             // 25: rowlock.v1.KeyLimits
-	(*SetKeyLimitsRequest)(nil),   // 26: rowlock.v1.SetKeyLimitsRequest
-	(*SetKeyLimitsResponse)(nil),  // 27: rowlock.v1.SetKeyLimitsResponse
-	(*FairKey)(nil),               // 28: rowlock.v1.FairKey
-	(*ListKeysRequest)(nil),       // 29: rowlock.v1.ListKeysRequest
-	(*ListKeysResponse)(nil),      // 30: rowlock.v1.ListKeysResponse
-	nil,                           // 31: rowlock.v1.QueueSettings.FairWeightsEntry
-	(*Backoff)(nil),               // 32: rowlock.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
-	(*QueueHealth)(nil),           // 34: rowlock.v1.QueueHealth
-	(*Lag)(nil),                   // 35: rowlock.v1.Lag
+	(QueueSettings_Fairness)(0),   // 0: rowlock.v1.QueueSettings.Fairness
+	(*QueueSettings)(nil),         // 1: rowlock.v1.QueueSettings
+	(*Rate)(nil),                  // 2: rowlock.v1.Rate
+	(*Queue)(nil),                 // 3: rowlock.v1.Queue
+	(*ListQueuesRequest)(nil),     // 4: rowlock.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 5: rowlock.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),       // 6: rowlock.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),      // 7: rowlock.v1.GetQueueResponse
+	(*SetQueueRequest)(nil),       // 8: rowlock.v1.SetQueueRequest
+	(*SetQueueResponse)(nil),      // 9: rowlock.v1.SetQueueResponse
+	(*PauseQueueRequest)(nil),     // 10: rowlock.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),    // 11: rowlock.v1.PauseQueueResponse
+	(*ResumeQueueRequest)(nil),    // 12: rowlock.v1.ResumeQueueRequest
+	(*ResumeQueueResponse)(nil),   // 13: rowlock.v1.ResumeQueueResponse
+	(*DrainQueueRequest)(nil),     // 14: rowlock.v1.DrainQueueRequest
+	(*DrainQueueResponse)(nil),    // 15: rowlock.v1.DrainQueueResponse
+	(*PurgeQueueRequest)(nil),     // 16: rowlock.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),    // 17: rowlock.v1.PurgeQueueResponse
+	(*DeleteQueueRequest)(nil),    // 18: rowlock.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),   // 19: rowlock.v1.DeleteQueueResponse
+	(*HoldTarget)(nil),            // 20: rowlock.v1.HoldTarget
+	(*Hold)(nil),                  // 21: rowlock.v1.Hold
+	(*HoldTasksRequest)(nil),      // 22: rowlock.v1.HoldTasksRequest
+	(*HoldTasksResponse)(nil),     // 23: rowlock.v1.HoldTasksResponse
+	(*LiftHoldRequest)(nil),       // 24: rowlock.v1.LiftHoldRequest
+	(*LiftHoldResponse)(nil),      // 25: rowlock.v1.LiftHoldResponse
+	(*KeyLimits)(nil),             // 26: rowlock.v1.KeyLimits
+	(*SetKeyLimitsRequest)(nil),   // 27: rowlock.v1.SetKeyLimitsRequest
+	(*SetKeyLimitsResponse)(nil),  // 28: rowlock.v1.SetKeyLimitsResponse
+	(*FairKey)(nil),               // 29: rowlock.v1.FairKey
+	(*ListKeysRequest)(nil),       // 30: rowlock.v1.ListKeysRequest
+	(*ListKeysResponse)(nil),      // 31: rowlock.v1.ListKeysResponse
+	nil,                           // 32: rowlock.v1.QueueSettings.FairWeightsEntry
+	(*Backoff)(nil),               // 33: rowlock.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*QueueHealth)(nil),           // 35: rowlock.v1.QueueHealth
+	(*Lag)(nil),                   // 36: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
-	32, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
-	1,  // 1: rowlock.v1.QueueSettings.rate:type_name -> rowlock.v1.Rate
-	1,  // 2: rowlock.v1.QueueSettings.key_rate:type_name -> rowlock.v1.Rate
-	31, // 3: rowlock.v1.QueueSettings.fair_weights:type_name -> rowlock.v1.QueueSettings.FairWeightsEntry
-	33, // 4: rowlock.v1.Queue.oldest_pending_at:type_name -> google.protobuf.Timestamp
-	0,  // 5: rowlock.v1.Queue.settings:type_name -> rowlock.v1.QueueSettings
-	34, // 6: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
-	2,  // 7: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
-	35, // 8: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 9: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	35, // 10: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
-	0,  // 11: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
-	2,  // 12: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	19, // 13: rowlock.v1.Hold.target:type_name -> rowlock.v1.HoldTarget
-	33, // 14: rowlock.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	33, // 15: rowlock.v1.Hold.set_at:type_name -> google.protobuf.Timestamp
-	19, // 16: rowlock.v1.HoldTasksRequest.target:type_name -> rowlock.v1.HoldTarget
-	20, // 17: rowlock.v1.HoldTasksResponse.hold:type_name -> rowlock.v1.Hold
-	19, // 18: rowlock.v1.LiftHoldRequest.target:type_name -> rowlock.v1.HoldTarget
-	1,  // 19: rowlock.v1.KeyLimits.rate:type_name -> rowlock.v1.Rate
-	25, // 20: rowlock.v1.SetKeyLimitsRequest.keys:type_name -> rowlock.v1.KeyLimits
-	1,  // 21: rowlock.v1.FairKey.rate:type_name -> rowlock.v1.Rate
-	20, // 22: rowlock.v1.FairKey.hold:type_name -> rowlock.v1.Hold
-	28, // 23: rowlock.v1.ListKeysResponse.keys:type_name -> rowlock.v1.FairKey
-	35, // 24: rowlock.v1.ListKeysResponse.lag:type_name -> rowlock.v1.Lag
-	20, // 25: rowlock.v1.ListKeysResponse.holds:type_name -> rowlock.v1.Hold
-	3,  // 26: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
-	5,  // 27: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
-	7,  // 28: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
-	9,  // 29: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
-	11, // 30: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
-	13, // 31: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
-	15, // 32: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
-	17, // 33: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
-	21, // 34: rowlock.v1.QueueService.HoldTasks:input_type -> rowlock.v1.HoldTasksRequest
-	23, // 35: rowlock.v1.QueueService.LiftHold:input_type -> rowlock.v1.LiftHoldRequest
-	26, // 36: rowlock.v1.QueueService.SetKeyLimits:input_type -> rowlock.v1.SetKeyLimitsRequest
-	29, // 37: rowlock.v1.QueueService.ListKeys:input_type -> rowlock.v1.ListKeysRequest
-	4,  // 38: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
-	6,  // 39: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
-	8,  // 40: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
-	10, // 41: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
-	12, // 42: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
-	14, // 43: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
-	16, // 44: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
-	18, // 45: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
-	22, // 46: rowlock.v1.QueueService.HoldTasks:output_type -> rowlock.v1.HoldTasksResponse
-	24, // 47: rowlock.v1.QueueService.LiftHold:output_type -> rowlock.v1.LiftHoldResponse
-	27, // 48: rowlock.v1.QueueService.SetKeyLimits:output_type -> rowlock.v1.SetKeyLimitsResponse
-	30, // 49: rowlock.v1.QueueService.ListKeys:output_type -> rowlock.v1.ListKeysResponse
-	38, // [38:50] is the sub-list for method output_type
-	26, // [26:38] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	33, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
+	2,  // 1: rowlock.v1.QueueSettings.rate:type_name -> rowlock.v1.Rate
+	2,  // 2: rowlock.v1.QueueSettings.key_rate:type_name -> rowlock.v1.Rate
+	32, // 3: rowlock.v1.QueueSettings.fair_weights:type_name -> rowlock.v1.QueueSettings.FairWeightsEntry
+	0,  // 4: rowlock.v1.QueueSettings.fairness:type_name -> rowlock.v1.QueueSettings.Fairness
+	34, // 5: rowlock.v1.Queue.oldest_pending_at:type_name -> google.protobuf.Timestamp
+	1,  // 6: rowlock.v1.Queue.settings:type_name -> rowlock.v1.QueueSettings
+	35, // 7: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
+	3,  // 8: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
+	36, // 9: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
+	3,  // 10: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	36, // 11: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
+	1,  // 12: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
+	3,  // 13: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	20, // 14: rowlock.v1.Hold.target:type_name -> rowlock.v1.HoldTarget
+	34, // 15: rowlock.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	34, // 16: rowlock.v1.Hold.set_at:type_name -> google.protobuf.Timestamp
+	20, // 17: rowlock.v1.HoldTasksRequest.target:type_name -> rowlock.v1.HoldTarget
+	21, // 18: rowlock.v1.HoldTasksResponse.hold:type_name -> rowlock.v1.Hold
+	20, // 19: rowlock.v1.LiftHoldRequest.target:type_name -> rowlock.v1.HoldTarget
+	2,  // 20: rowlock.v1.KeyLimits.rate:type_name -> rowlock.v1.Rate
+	26, // 21: rowlock.v1.SetKeyLimitsRequest.keys:type_name -> rowlock.v1.KeyLimits
+	2,  // 22: rowlock.v1.FairKey.rate:type_name -> rowlock.v1.Rate
+	21, // 23: rowlock.v1.FairKey.hold:type_name -> rowlock.v1.Hold
+	29, // 24: rowlock.v1.ListKeysResponse.keys:type_name -> rowlock.v1.FairKey
+	36, // 25: rowlock.v1.ListKeysResponse.lag:type_name -> rowlock.v1.Lag
+	21, // 26: rowlock.v1.ListKeysResponse.holds:type_name -> rowlock.v1.Hold
+	4,  // 27: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
+	6,  // 28: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
+	8,  // 29: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
+	10, // 30: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
+	12, // 31: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
+	14, // 32: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
+	16, // 33: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
+	18, // 34: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
+	22, // 35: rowlock.v1.QueueService.HoldTasks:input_type -> rowlock.v1.HoldTasksRequest
+	24, // 36: rowlock.v1.QueueService.LiftHold:input_type -> rowlock.v1.LiftHoldRequest
+	27, // 37: rowlock.v1.QueueService.SetKeyLimits:input_type -> rowlock.v1.SetKeyLimitsRequest
+	30, // 38: rowlock.v1.QueueService.ListKeys:input_type -> rowlock.v1.ListKeysRequest
+	5,  // 39: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
+	7,  // 40: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
+	9,  // 41: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
+	11, // 42: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
+	13, // 43: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
+	15, // 44: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
+	17, // 45: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
+	19, // 46: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
+	23, // 47: rowlock.v1.QueueService.HoldTasks:output_type -> rowlock.v1.HoldTasksResponse
+	25, // 48: rowlock.v1.QueueService.LiftHold:output_type -> rowlock.v1.LiftHoldResponse
+	28, // 49: rowlock.v1.QueueService.SetKeyLimits:output_type -> rowlock.v1.SetKeyLimitsResponse
+	31, // 50: rowlock.v1.QueueService.ListKeys:output_type -> rowlock.v1.ListKeysResponse
+	39, // [39:51] is the sub-list for method output_type
+	27, // [27:39] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_queue_proto_init() }
@@ -2588,13 +2666,14 @@ func file_rpc_rowlockv1_queue_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_queue_proto_rawDesc), len(file_rpc_rowlockv1_queue_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_rpc_rowlockv1_queue_proto_goTypes,
 		DependencyIndexes: file_rpc_rowlockv1_queue_proto_depIdxs,
+		EnumInfos:         file_rpc_rowlockv1_queue_proto_enumTypes,
 		MessageInfos:      file_rpc_rowlockv1_queue_proto_msgTypes,
 	}.Build()
 	File_rpc_rowlockv1_queue_proto = out.File

@@ -579,7 +579,11 @@ type Outcome struct {
 	// With snoozed_seconds above 0, also holds the task's fair key for that long. For a task without a key, it holds the queue's tasks
 	// without a key. The task stays pending, ahead of the key's other tasks. Send it only if LeasedTask.feature_level is at least 9, and it
 	// then takes effect with the snooze. Below that level it is ignored, or refused by an older HTTP server.
-	HoldKey       *KeyHold `protobuf:"bytes,13,opt,name=hold_key,json=holdKey,proto3" json:"hold_key,omitempty"`
+	HoldKey *KeyHold `protobuf:"bytes,13,opt,name=hold_key,json=holdKey,proto3" json:"hold_key,omitempty"`
+	// With released, the handler was never called, so the lease is undone: the task regains its place and its expiry, and its rate tokens
+	// are refunded. Send it only if LeasedTask.feature_level is at least 11. Below that level it is ignored, or refused by an older HTTP
+	// server.
+	Unstarted     bool `protobuf:"varint,14,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,6 +728,13 @@ func (x *Outcome) GetHoldKey() *KeyHold {
 		return x.HoldKey
 	}
 	return nil
+}
+
+func (x *Outcome) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
 }
 
 type isOutcome_Result interface {
@@ -2736,9 +2747,11 @@ func (*SnoozeResponse) Descriptor() ([]byte, []int) {
 }
 
 type ReleaseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Token  uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	// See Outcome.unstarted.
+	Unstarted     bool `protobuf:"varint,3,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2785,6 +2798,13 @@ func (x *ReleaseRequest) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *ReleaseRequest) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
 }
 
 type ReleaseResponse struct {
@@ -3360,7 +3380,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xff\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x9d\x04\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3376,7 +3396,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	" \x01(\bR\tusedSteps\x12\x1c\n" +
 	"\tunreached\x18\v \x01(\tR\tunreached\x12!\n" +
 	"\fmissed_steps\x18\f \x03(\tR\vmissedSteps\x12.\n" +
-	"\bhold_key\x18\r \x01(\v2\x13.rowlock.v1.KeyHoldR\aholdKeyB\b\n" +
+	"\bhold_key\x18\r \x01(\v2\x13.rowlock.v1.KeyHoldR\aholdKey\x12\x1c\n" +
+	"\tunstarted\x18\x0e \x01(\bR\tunstartedB\b\n" +
 	"\x06result\"!\n" +
 	"\aKeyHold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"q\n" +
@@ -3556,10 +3577,11 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\rdelay_seconds\x18\x03 \x01(\x01R\fdelaySeconds\x12\x1c\n" +
 	"\tunreached\x18\x04 \x01(\tR\tunreached\x12.\n" +
 	"\bhold_key\x18\x05 \x01(\v2\x13.rowlock.v1.KeyHoldR\aholdKey\"\x10\n" +
-	"\x0eSnoozeResponse\"?\n" +
+	"\x0eSnoozeResponse\"]\n" +
 	"\x0eReleaseRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x04R\x05token\"\x11\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
+	"\tunstarted\x18\x03 \x01(\bR\tunstarted\"\x11\n" +
 	"\x0fReleaseResponse\"\x14\n" +
 	"\x12ListWorkersRequest\"C\n" +
 	"\x13ListWorkersResponse\x12,\n" +

@@ -19,4 +19,10 @@ const (
 	LevelStreams = 10
 	// LevelStepValues adds the queue setting keep_step_values, and the value always of a journal write's field reopen.
 	LevelStepValues = 10
+	// LevelUnstarted adds the field unstarted of a release.
+	LevelUnstarted = 11
+	// LevelFairTime adds the queue setting fairness.
+	LevelFairTime = 11
+	// LevelBegunFirst adds the queue setting begun_first.
+	LevelBegunFirst = 11
 )
