@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"time"
+
+	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -82,6 +85,39 @@ type QueueSettings struct {
 	// KeepStepValues makes the tasks that finish in this queue keep the values of their steps, up to 1 MiB for each task. Otherwise they keep
 	// only checkpoints and values of up to 256 bytes.
 	KeepStepValues bool
+	// Fairness says what the fair keys share. The default is FairnessTurns, which QueueInfo reports as empty.
+	Fairness Fairness
+	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks that a signal or a child has woken,
+	// new children, and tasks whose parents have finished. It requires feature level 11.
+	BegunFirst bool
+}
+
+// Fairness says what the fair keys of a queue share.
+type Fairness string
+
+// The kinds of fairness.
+const (
+	// FairnessTurns shares the starts: the keys take turns.
+	FairnessTurns Fairness = "turns"
+	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer. A queue with a Rate keeps turns. It requires feature
+	// level 11.
+	FairnessTime Fairness = "time"
+)
+
+func fairnessOf(p *rowlockv1.QueueSettings_Fairness) Fairness {
+	if p == nil {
+		return ""
+	}
+	return Fairness(p.String())
+}
+
+// proto returns nil if f is empty or unknown.
+func (f Fairness) proto() *rowlockv1.QueueSettings_Fairness {
+	number, ok := rowlockv1.QueueSettings_Fairness_value[string(f)]
+	if !ok {
+		return nil
+	}
+	return rowlockv1.QueueSettings_Fairness(number).Enum()
 }
 
 // RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period. One period
@@ -126,13 +162,16 @@ func (s QueueSettings) MarshalJSON() ([]byte, error) {
 		MaxBytes        uint64         `json:"max_bytes"`
 		DeadLetterQueue string         `json:"dead_letter_queue"`
 
-		DeadLetterRetention float64 `json:"dead_letter_retention_seconds,omitzero"`
-		KeepStepValues      bool    `json:"keep_step_values,omitzero"`
+		DeadLetterRetention float64  `json:"dead_letter_retention_seconds,omitzero"`
+		KeepStepValues      bool     `json:"keep_step_values,omitzero"`
+		Fairness            Fairness `json:"fairness,omitzero"`
+		BegunFirst          bool     `json:"begun_first,omitzero"`
 	}{
 		s.MaxAttempts, s.MaxWorkerDeaths, s.Timeout.Seconds(), s.TTL.Seconds(), s.Backoff, s.Retention.Seconds(),
 		s.RetentionBytes, s.RetentionTasks,
 		s.MaxRunning, s.KeyMaxRunning, s.Rate, s.KeyRate, s.FairWeights, s.PriorityAging.Seconds(), s.StickyWait.Seconds(),
 		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue, s.DeadLetterRetention.Seconds(), s.KeepStepValues,
+		s.Fairness, s.BegunFirst,
 	})
 }
 
@@ -165,6 +204,9 @@ func (q Queues) Get(ctx context.Context, name string) (*QueueInfo, error) {
 // Set changes the settings listed in fields, by their API names such as max_attempts, timeout_seconds or backoff. Without fields, it
 // changes all non-zero settings. It creates the queue if necessary.
 func (q Queues) Set(ctx context.Context, name string, s QueueSettings, fields ...string) (*QueueInfo, error) {
+	if s.Fairness != "" && s.Fairness.proto() == nil {
+		return nil, &Error{Code: codes.InvalidArgument, Message: fmt.Sprintf("Fairness must be turns or time, not %q", s.Fairness)}
+	}
 	resp, err := q.service.SetQueue(ctx, &rowlockv1.SetQueueRequest{
 		Name: name, Settings: convert[rowlockv1.QueueSettings](&s), Fields: fields, RequestId: requestID(ctx),
 	})

@@ -154,7 +154,7 @@ func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*
 	if err := setQuotas(cmd, req.GetSettings()); err != nil {
 		return nil, err
 	}
-	if cmd.Fields, err = settingsFields(req.GetFields(), &cmd.Settings); err != nil {
+	if cmd.Fields, err = settingsFields(req, &cmd.Settings); err != nil {
 		return nil, err
 	}
 	if _, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), cmd), false); err != nil {

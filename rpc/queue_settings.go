@@ -36,12 +36,28 @@ func queueSettings(in *pb.QueueSettings) (out task.QueueSettings, err error) {
 	if err := setQueueLimits(&out, in); err != nil {
 		return out, err
 	}
+	if out.Fairness, err = fairness(in.GetFairness()); err != nil {
+		return out, err
+	}
+	out.BegunFirst = in.GetBegunFirst()
 	out.Backoff, err = message.Backoff("settings.", in.GetBackoff())
 	return out, err
 }
 
-// settingsFields returns the settings that a request changes: the named fields or, if names is empty, the nonzero fields of s.
-func settingsFields(names []string, s *task.QueueSettings) (fields task.SettingsField, err error) {
+func fairness(in pb.QueueSettings_Fairness) (task.Fairness, error) {
+	switch in {
+	case pb.QueueSettings_turns:
+		return task.FairnessTurns, nil
+	case pb.QueueSettings_time:
+		return task.FairnessTime, nil
+	}
+	return 0, fault.Invalid("settings.fairness must be turns or time, not %d", in)
+}
+
+// settingsFields returns the settings that a request changes: those that it names, or else those that it sets. s is their converted form.
+func settingsFields(req *pb.SetQueueRequest, s *task.QueueSettings) (fields task.SettingsField, err error) {
+	names := req.GetFields()
+	in := req.GetSettings()
 	table := []struct {
 		name string
 		bit  task.SettingsField
@@ -67,6 +83,8 @@ func settingsFields(names []string, s *task.QueueSettings) (fields task.Settings
 		{"dead_letter_queue", task.FieldDeadLetterQueue, s.DeadLetterQueue != ""},
 		{"dead_letter_retention_seconds", task.FieldDeadLetterRetention, s.DeadLetterRetention != 0},
 		{"keep_step_values", task.FieldKeepStepValues, s.KeepStepValues},
+		{"fairness", task.FieldFairness, in != nil && in.Fairness != nil},
+		{"begun_first", task.FieldBegunFirst, in != nil && in.BegunFirst != nil},
 	}
 	for _, f := range table {
 		if len(names) == 0 && f.set {
@@ -184,7 +202,7 @@ func setQuotas(cmd *task.SetQueue, in *pb.QueueSettings) error {
 }
 
 func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
-	return &pb.QueueSettings{
+	out := &pb.QueueSettings{
 		MaxAttempts: uint32(s.MaxAttempts), MaxWorkerDeaths: uint32(s.MaxWorkerDeaths),
 		TimeoutSeconds: message.Seconds(s.Timeout), TtlSeconds: message.Seconds(s.TTL), Backoff: message.ViewBackoff(s.Backoff),
 		RetentionSeconds: message.Seconds(s.RetentionAge), RetentionBytes: s.RetentionBytes, RetentionTasks: s.RetentionTasks,
@@ -193,4 +211,12 @@ func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
 		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention), KeepStepValues: s.KeepStepValues,
 	}
+	// These are absent unless they are on, because programs send the settings back, and an older member refuses the names.
+	if s.Fairness == task.FairnessTime {
+		out.Fairness = pb.QueueSettings_time.Enum()
+	}
+	if s.BegunFirst {
+		out.BegunFirst = new(true)
+	}
+	return out
 }

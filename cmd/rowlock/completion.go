@@ -25,6 +25,7 @@ func registerCompletions(p *cli.Program, root *cobra.Command) {
 	fixed := map[string][]string{
 		"state": cli.StateNames(), "output": {"table", "json", "yaml"}, "log-level": {"debug", "info", "warn", "error"}, "log-format": {"auto", "text", "json"},
 		"unique-mode": {"reject", "return", "replace", "debounce"},
+		"fairness":    {"turns", "time"},
 	}
 	var register func(*cobra.Command)
 	register = func(cmd *cobra.Command) {

@@ -66,6 +66,9 @@ type QueueSettings struct {
 
 	DeadLetterRetentionSeconds float64 `json:"dead_letter_retention_seconds,omitempty"`
 	KeepStepValues             bool    `json:"keep_step_values,omitempty"`
+
+	Fairness   *string `json:"fairness,omitempty"`
+	BegunFirst bool    `json:"begun_first,omitempty"`
 }
 
 // Rate is a limit on how fast tasks start.
@@ -216,10 +219,25 @@ func (s QueueSettings) table(t *Table) {
 	count("max running of a key", uint64(s.KeyMaxRunning))
 	t.Pair("rate of a key", s.KeyRate.text())
 	t.Pair("weights", weights(s.FairWeights))
+	t.Pair("fairness", s.fairness())
+	if s.BegunFirst {
+		t.Pair("begun first", "yes")
+	}
 	t.Pair("priority aging", seconds(s.PriorityAgingSeconds))
 	t.Pair("sticky wait", seconds(s.StickyWaitSeconds))
 	t.Pair("dead letter queue", s.DeadLetterQueue)
 	t.Pair("dead letter retention", seconds(s.DeadLetterRetentionSeconds))
+}
+
+// fairness describes the fairness setting. It returns "" for the default.
+func (s QueueSettings) fairness() string {
+	switch {
+	case s.Fairness == nil:
+		return ""
+	case s.Rate != nil:
+		return *s.Fairness + ", but a queue with a rate keeps turns"
+	}
+	return *s.Fairness
 }
 
 func weights(byKey map[string]uint32) string {

@@ -119,11 +119,11 @@ type QueueSettings struct {
 	// Tasks that finish in this queue keep the values in their journals, up to 1 MiB for each task. Otherwise they keep only checkpoints
 	// and values of up to 256 bytes. It requires feature level 10.
 	KeepStepValues bool `protobuf:"varint,20,opt,name=keep_step_values,json=keepStepValues,proto3" json:"keep_step_values,omitempty"`
-	// What the fair keys share. The default is turns.
-	Fairness QueueSettings_Fairness `protobuf:"varint,21,opt,name=fairness,proto3,enum=rowlock.v1.QueueSettings_Fairness" json:"fairness,omitempty"`
+	// What the fair keys share. The default is turns, which a response omits.
+	Fairness *QueueSettings_Fairness `protobuf:"varint,21,opt,name=fairness,proto3,enum=rowlock.v1.QueueSettings_Fairness,oneof" json:"fairness,omitempty"`
 	// Work that has begun goes before the other tasks of its priority and fair key: tasks that a signal or a child has woken, new children,
-	// and tasks whose parents have finished. It requires feature level 11.
-	BegunFirst    bool `protobuf:"varint,22,opt,name=begun_first,json=begunFirst,proto3" json:"begun_first,omitempty"`
+	// and tasks whose parents have finished. It requires feature level 11. A response omits false.
+	BegunFirst    *bool `protobuf:"varint,22,opt,name=begun_first,json=begunFirst,proto3,oneof" json:"begun_first,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,15 +299,15 @@ func (x *QueueSettings) GetKeepStepValues() bool {
 }
 
 func (x *QueueSettings) GetFairness() QueueSettings_Fairness {
-	if x != nil {
-		return x.Fairness
+	if x != nil && x.Fairness != nil {
+		return *x.Fairness
 	}
 	return QueueSettings_turns
 }
 
 func (x *QueueSettings) GetBegunFirst() bool {
-	if x != nil {
-		return x.BegunFirst
+	if x != nil && x.BegunFirst != nil {
+		return *x.BegunFirst
 	}
 	return false
 }
@@ -819,8 +819,8 @@ type SetQueueRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Settings *QueueSettings         `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	// The names of the settings to change. If empty, all non-zero settings are changed. A named setting that is unset returns to its built-in
-	// default.
+	// The names of the settings to change. If empty, all non-zero settings are changed, and fairness and begun_first if they are present. A
+	// named setting that is unset returns to its built-in default.
 	Fields        []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
 	RequestId     string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2306,7 +2306,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xbc\b\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe3\b\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -2330,16 +2330,18 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x11 \x01(\x04R\bmaxBytes\x12*\n" +
 	"\x11dead_letter_queue\x18\x12 \x01(\tR\x0fdeadLetterQueue\x12A\n" +
 	"\x1ddead_letter_retention_seconds\x18\x13 \x01(\x01R\x1adeadLetterRetentionSeconds\x12(\n" +
-	"\x10keep_step_values\x18\x14 \x01(\bR\x0ekeepStepValues\x12>\n" +
-	"\bfairness\x18\x15 \x01(\x0e2\".rowlock.v1.QueueSettings.FairnessR\bfairness\x12\x1f\n" +
-	"\vbegun_first\x18\x16 \x01(\bR\n" +
-	"begunFirst\x1a>\n" +
+	"\x10keep_step_values\x18\x14 \x01(\bR\x0ekeepStepValues\x12C\n" +
+	"\bfairness\x18\x15 \x01(\x0e2\".rowlock.v1.QueueSettings.FairnessH\x00R\bfairness\x88\x01\x01\x12$\n" +
+	"\vbegun_first\x18\x16 \x01(\bH\x01R\n" +
+	"begunFirst\x88\x01\x01\x1a>\n" +
 	"\x10FairWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x1f\n" +
 	"\bFairness\x12\t\n" +
 	"\x05turns\x10\x00\x12\b\n" +
-	"\x04time\x10\x01\"S\n" +
+	"\x04time\x10\x01B\v\n" +
+	"\t_fairnessB\x0e\n" +
+	"\f_begun_first\"S\n" +
 	"\x04Rate\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
@@ -2643,6 +2645,7 @@ func file_rpc_rowlockv1_queue_proto_init() {
 	}
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_queue_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[2].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[10].OneofWrappers = []any{}

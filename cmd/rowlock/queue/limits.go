@@ -23,6 +23,8 @@ type limitFlags struct {
 	keyRate       string
 	keyBurst      uint32
 	weights       []string
+	fairness      string
+	begunFirst    bool
 	aging         time.Duration
 	sticky        time.Duration
 }
@@ -38,6 +40,10 @@ func (l *limitFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&l.keyRate, "key-rate", "", "maximum start rate per fair key, or none")
 	flags.Uint32Var(&l.keyBurst, "key-rate-burst", 0, "burst size for --key-rate (default: the number in --key-rate)")
 	flags.StringSliceVar(&l.weights, "fair-weight", nil, "tasks per turn, as key=n,…; replaces all weights; none resets them to 1")
+	flags.StringVar(&l.fairness, "fairness", "",
+		"what fair keys share: turns, or the workers' time; a queue with a --rate keeps turns (default turns)")
+	flags.BoolVar(&l.begunFirst, "begun-first", false,
+		"start children, unblocked tasks and tasks woken by a signal or child before others of their priority and fair key")
 	flags.DurationVar(&l.aging, "priority-aging", 0, "waiting time equivalent to one priority level; 0s means strict priority")
 	flags.DurationVar(&l.sticky, "sticky-wait", 0, "how long a task waits for its preferred worker (default 5s)")
 }
@@ -87,6 +93,14 @@ func (l *limitFlags) apply(flags *pflag.FlagSet, request *rowlockv1.SetQueueRequ
 		}
 		s.StickyWaitSeconds = l.sticky.Seconds()
 	}
+	if name("fairness", "fairness") {
+		if s.Fairness, err = fairness(l.fairness); err != nil {
+			return err
+		}
+	}
+	if name("begun-first", "begun_first") {
+		s.BegunFirst = &l.begunFirst
+	}
 	if name("fair-weight", "fair_weights") {
 		s.FairWeights, err = fairWeights(l.weights)
 	}
@@ -123,6 +137,14 @@ func noteBurst(p *cli.Program, r *rowlockv1.Rate, flag string) {
 	if note := render.BurstNote(r, flag); note != "" {
 		fmt.Fprintln(p.Stderr, note)
 	}
+}
+
+func fairness(text string) (*rowlockv1.QueueSettings_Fairness, error) {
+	name, ok := input.Name(text, []string{"turns", "time"})
+	if !ok {
+		return nil, cli.Usagef("--fairness %q: want turns or time", text)
+	}
+	return rowlockv1.QueueSettings_Fairness(rowlockv1.QueueSettings_Fairness_value[name]).Enum(), nil
 }
 
 func fairWeights(list []string) (map[string]uint32, error) {

@@ -23,11 +23,12 @@ func setCommand(p *cli.Program) *cobra.Command {
 
 Only the specified settings change. A value of 0 restores the built-in default, except for flags that accept
 "none", such as --max-running: pass "none" to reset those. To reset --retry-delays, pass --backoff-initial 0, and
-to reset --keep-step-values, pass --keep-step-values=false. The queue is created if it does not exist.
+to reset --fairness, pass "turns". To turn off --begun-first or --keep-step-values, append "=false".
+The queue is created if it does not exist.
 
 A rate allows a burst on top of its average, so --rate 30/m can start 59 tasks in its first minute. To stay
 within 30 in every minute, add --rate-burst 1.`,
-		Example: "  rowlock queue set mail --max-attempts 5 --backoff-initial 2s --timeout 1m\n  rowlock queue set mail --retry-delays 1s,10s,1m --retention 168h\n  rowlock queue set mail --max-running 50 --rate 100/s --key-max-running 5 --fair-weight acme=3\n  rowlock queue set mail --max-tasks 100000 --max-bytes 1GiB --dead-letter-queue mail-dead",
+		Example: "  rowlock queue set mail --max-attempts 5 --backoff-initial 2s --timeout 1m\n  rowlock queue set mail --retry-delays 1s,10s,1m --retention 168h\n  rowlock queue set mail --max-running 50 --rate 100/s --key-max-running 5 --fair-weight acme=3\n  rowlock queue set reports --fairness time --begun-first\n  rowlock queue set mail --max-tasks 100000 --max-bytes 1GiB --dead-letter-queue mail-dead",
 		Args:    cli.Args(1, 1),
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
