@@ -58,11 +58,13 @@ Pass these options when you [enqueue a task](../guides/producers.md). In Go, the
 the option's value. A [queue's settings](../guides/queues.md) provide the defaults.
 `
 
-// TestTaskOptionsPage checks that docs/reference/task-options.md has exactly the options that each SDK and the API declare.
+// TestTaskOptionsPage checks that docs/reference/task-options.md has exactly the options that each SDK and the API declare, and that
+// they are inherited as it says.
 func TestTaskOptionsPage(t *testing.T) {
 	flags := findCommand(t, rootCommand(testProgram()), "enqueue").Flags()
 	languages := []string{"Go", "Python", "TypeScript", "HTTP"}
-	listed := map[string][]string{"HTTP": {"kind", "payload", "payload_json", "ref", "added_by"}} // these fields are not options
+	notOptions := []string{"kind", "payload", "payload_json", "ref", "added_by"}
+	listed := map[string][]string{"HTTP": notOptions}
 	page, guide := optionsIntroduction, ""
 	for line := range strings.Lines(strings.TrimSpace(optionNames)) {
 		row := strings.Fields(line)
@@ -97,7 +99,8 @@ func TestTaskOptionsPage(t *testing.T) {
 			t.Errorf("%s: optionNames has %v, want %v", language, got, want)
 		}
 	}
-	checkReferencePage(t, "task-options.md", page)
+	options := slices.Compact(slices.Sorted(slices.Values(listed["HTTP"][len(notOptions):])))
+	checkReferencePage(t, "task-options.md", page+inheritanceSection(t, options))
 }
 
 func declaredOptions(t *testing.T) map[string][]string {
