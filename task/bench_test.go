@@ -205,6 +205,10 @@ func BenchmarkKeys(b *testing.B) {
 		fields   task.SettingsField
 	}{
 		{"fair", 10_000, fairTask, task.QueueSettings{}, 0},
+		{"fair", 100_000, fairTask, task.QueueSettings{}, 0},
+		{"time", 1_000, fairTask, task.QueueSettings{Fairness: task.FairnessTime}, task.FieldFairness},
+		{"time", 10_000, fairTask, task.QueueSettings{Fairness: task.FairnessTime}, task.FieldFairness},
+		{"time", 100_000, fairTask, task.QueueSettings{Fairness: task.FairnessTime}, task.FieldFairness},
 		{"limited", 10_000, fairTask, task.QueueSettings{KeyMaxRunning: 1, KeyRate: task.Rate{Tasks: 1, Per: second}}, task.FieldKeyMaxRunning | task.FieldKeyRate},
 		{"singleton", 10_000, func(key string) task.NewTask {
 			return task.NewTask{Queue: "q", Kind: "send", Payload: payload, Priority: 5, SingletonKey: key}

@@ -129,7 +129,7 @@ func (c *checker) task(id ID, r *record) {
 		c.report("tasks", id, "its queue, %d, doesn't exist", queue)
 	case m.tasks.extra(r).token > m.lastToken:
 		c.report("tasks", id, "its token %d has not been assigned: the last one was %d", m.tasks.extra(r).token, m.lastToken)
-	case r.state == Pending && r.order != heldOrder(id) && (r.order <= m.front || r.order >= m.back):
+	case r.state == Pending && r.order != heldOrder(id) && (r.order <= m.front || readyOrder(r.order) >= m.back):
 		c.report("tasks", id, "its order %d isn't between %d and %d", r.order, m.front, m.back)
 	case (r.state == Running || r.state == Pending) && r.owner == 0:
 		c.report("tasks", id, "it is %v and in no list", r.state)

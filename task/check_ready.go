@@ -113,6 +113,9 @@ func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 		if s.place != 0 && s.turn != t.turn {
 			c.report("lanes", 0, "the turn of fair key %q of queue %s is %d, and a share has %d", t.at.key, q.name, t.turn, s.turn)
 		}
+		if s.place != 0 && (s.load != t.load || s.reading != t.reading) {
+			c.report("lanes", 0, "a share does not have the standing of fair key %q of queue %s", t.at.key, q.name)
+		}
 	}
 	c.parentNode(q, class, n.held)
 	return tasks, nodes
@@ -188,7 +191,7 @@ func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 	}
 	return r.state == Pending && r.owner == lane && s.queue == q.number && s.kind == n.index && s.priority == n.priority &&
 		n.risk == m.tasks.riskOf(r) && t.at == queueKey{q.number, f.fairKey} && single == f.singleton && m.tree.at(lane).key == g.laneKey(r) &&
-		m.stages.all[n.key].key.requirement == f.requirement
+		m.stages.all[n.key].key.requirement == f.requirement && m.stages.all[n.key].key.begun == isBegun(r.order)
 }
 
 // fairKeys checks the counts of the fair keys.
@@ -234,6 +237,7 @@ func (c *checker) fairKeys() {
 		}
 	}
 	c.expect("fair keys", 0, "the number of keys that their queues know", int64(listed), int64(known))
+	c.standings()
 	checkHashes(c, "fair keys", &c.m.fairKeys.hashes, c.m.fairKeys.each)
 }
 
@@ -256,8 +260,8 @@ func (c *checker) singletons() {
 			holders[key] = r.id
 		} else if r.state == Pending {
 			ordered[key] += int64(b2i(r.flags&flagOrdered != 0))
-			if first, seen := next[key]; !seen || r.order < first {
-				next[key] = r.order
+			if first, seen := next[key]; !seen || readyOrder(r.order) < first {
+				next[key] = readyOrder(r.order)
 			}
 		}
 	})

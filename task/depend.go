@@ -200,7 +200,7 @@ func (m *Machine) notifyChild(s slot, r *record, c cascade) {
 	m.setCold(r, cold)
 	m.stopWaiting(c.parent)
 	if len(cold.waits) == 0 {
-		m.toScheduled(s, r, m.tasks.extra(r).at)
+		m.toBegunAt(s, r, m.tasks.extra(r).at)
 	}
 }
 

@@ -233,6 +233,10 @@ func (m *Machine) setInitialState(s slot, r *record, t *NewTask, blocked bool) {
 		m.transit(s, r, Blocked)
 		return
 	}
+	if t.SpawnedBy != 0 && t.SpawnedBy == t.AddedBy.ID { // a new child, and not the rerun of one
+		m.toBegunAt(s, r, at)
+		return
+	}
 	m.toScheduled(s, r, at)
 }
 

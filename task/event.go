@@ -99,8 +99,10 @@ func (m *Machine) OldestEvents() Position { return m.events.oldestPosition() }
 func (m *Machine) emit(r *record, from, to State) {
 	x := m.tasks.extra(r)
 	q := m.queueOf(r)
-	m.events.activity.countTransition(q, r, x, from, to, m.now)
-	m.tallyTransition(q, r, x, from, to)
+	if !m.undo.inProgress {
+		m.events.activity.countTransition(q, r, x, from, to, m.now)
+		m.tallyTransition(q, r, x, from, to)
+	}
 	if e := m.nextEvent(r, x); e != nil {
 		e.kind, e.from, e.to, e.detail, e.at = EventState, from, to, uint8(x.reason), m.now
 	}

@@ -9,26 +9,31 @@ import (
 // fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to which the per-key limits do not apply.
 //
 // Keys take turns by weighted round robin. A key moves to the end of the round when it gets its first pending task, and again after as many
-// leases as its weight. The turn of a queue's only active key does not change.
+// leases as its weight. The turn of a queue's only key with pending tasks does not change.
 //
 // Invariants:
 //   - pending and running are the numbers of the key's tasks in those states. running is not maintained for the empty key.
 //   - turn and used are 0 if the key has no pending tasks.
 //   - closed is true exactly if a limit throttles the key at the current state time.
+//   - activeWeight is the key's weight while it is active in a queue that shares time; see fair_time.go. Otherwise activeWeight, load and
+//     reading are 0.
 type fairKey struct {
-	number  uint32
-	at      queueKey
-	weight  uint16
-	closed  bool
-	held    bool
-	used    uint16 // tasks leased in its current turn
-	turn    int64
-	limiter // enforces its rate
-	pending uint32
-	running uint32
-	shares  []uint32
-	own     *KeyLimits // nil if it has none
-	stored  uniqueKey  // its key in the state file
+	number       uint32
+	load         uint32 // running tasks per unit of weight
+	reading      reading
+	at           queueKey
+	weight       uint16
+	activeWeight uint16
+	closed       bool
+	held         bool
+	used         uint16 // tasks leased in its current turn
+	turn         int64
+	limiter      // enforces its rate
+	pending      uint32
+	running      uint32
+	shares       []uint32
+	own          *KeyLimits // nil if it has none
+	stored       uniqueKey  // its key in the state file
 	hashPart
 	prev, next uint32 // links in its list of queue.keysBySize, or 0
 }
@@ -156,7 +161,9 @@ func (m *Machine) dropFairKey(t *fairKey) {
 }
 
 // isStored reports whether the key has state that cannot be derived from its tasks, and therefore needs a record.
-func (t *fairKey) isStored() bool { return t.turn != 0 || t.used != 0 || t.limit != 0 || t.own != nil }
+func (t *fairKey) isStored() bool {
+	return t.turn != 0 || t.used != 0 || t.limit != 0 || t.own != nil || t.activeWeight != 0
+}
 
 func (m *Machine) touchFairKey(t *fairKey) {
 	m.dirty.keyed(KindTenant, t.stored)
@@ -180,6 +187,7 @@ func (m *Machine) addPending(q *queue, t *fairKey) {
 	if m.loading {
 		return
 	}
+	m.updateStanding(q, t)
 	if q.active == 1 {
 		q.turns = 0
 		return
@@ -196,6 +204,7 @@ func (m *Machine) removePending(q *queue, t *fairKey) {
 		return
 	}
 	q.active--
+	m.updateStanding(q, t)
 	if t.turn != 0 || t.used != 0 {
 		t.turn, t.used = 0, 0
 		m.touchFairKey(t)
@@ -238,6 +247,9 @@ func (m *Machine) changeRunning(r *record, change int) {
 		m.occupySingleton(g, change)
 	}
 	if f.fairKey == "" {
+		if q.settings.SharesTime() {
+			m.updateStanding(q, m.fairKeyOf(q, f))
+		}
 		return
 	}
 	t := m.fairKeyOf(q, f)
@@ -247,7 +259,7 @@ func (m *Machine) changeRunning(r *record, change int) {
 	m.dropFairKeyIfUnused(t)
 }
 
-// limitFairKey throttles or unthrottles a fair key according to its limits.
+// limitFairKey throttles or unthrottles a fair key according to its limits, and updates its standing.
 func (m *Machine) limitFairKey(t *fairKey) {
 	q := m.queues[t.at.queue]
 	closed := false
@@ -258,10 +270,12 @@ func (m *Machine) limitFairKey(t *fairKey) {
 			m.touchFairKey(t)
 		}
 	}
-	if closed == t.closed {
+	changed := closed != t.closed
+	t.closed = closed
+	m.updateStanding(q, t)
+	if !changed {
 		return
 	}
-	t.closed = closed
 	m.updateShares(t)
 	if !closed && t.pending > 0 {
 		m.announce(q)
@@ -272,32 +286,4 @@ func (m *Machine) updateShares(t *fairKey) {
 	for _, s := range t.shares {
 		m.updateNode(s, m.tree.contribution(s))
 	}
-}
-
-func (t *fairKey) append(b []byte) []byte {
-	b = appendBytes(appendUint(append(b, recordVersion), uint64(t.at.queue)), t.at.key)
-	b = appendInt(appendUint(appendInt(b, t.turn), uint64(t.used)), int64(t.limit))
-	if t.own != nil {
-		b = t.own.append(b)
-	}
-	return b
-}
-
-// readFairKey loads a fair key from the state file.
-func (m *Machine) readFairKey(b []byte) error {
-	r := reader{b: b}
-	version, number, key := r.byte(), r.uintMax(1<<32-1), r.string()
-	turn, used, limit := r.int(), uint16(r.uintMax(1<<16-1)), bucket(r.int())
-	var own KeyLimits
-	if len(r.b) > 0 && key != "" {
-		own = r.keyLimits()
-	}
-	if r.done() != nil || version != recordVersion || number == 0 || number >= uint64(len(m.queues)) {
-		return errCorrupt
-	}
-	t := m.fairKeyFor(m.queues[number], key)
-	t.turn, t.used, t.limit = turn, used, limit
-	m.queues[number].setOwnLimits(m, t, own)
-	m.fairKeys.hashes.changed(t)
-	return nil
 }

@@ -42,6 +42,11 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	if !m.heldUnder(r, o.Token) || (o.Session != 0 && m.sessions.all[r.owner].id != o.Session) {
 		return Item{ID: o.ID, Code: StaleToken, State: r.state}
 	}
+	if o.Kind == OutcomeUnstarted && !m.canUndo(r, o) {
+		plain := *o
+		plain.Kind = OutcomeRelease
+		o = &plain
+	}
 	if o.UsedSteps && o.Kind != OutcomeComplete {
 		m.noteSteps(s, r)
 	}
@@ -81,6 +86,8 @@ func (m *Machine) finishOne(o *Outcome) Item {
 		}
 	case OutcomeRelease:
 		m.requeue(s, r)
+	case OutcomeUnstarted:
+		return Item{ID: o.ID, State: m.undoLease(s, r)}
 	case OutcomeLost:
 		m.loseLease(s, r)
 	case OutcomeSuspend:

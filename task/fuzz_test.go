@@ -102,6 +102,8 @@ func sampleCommands() []task.Command {
 		&task.SetQueue{Queue: "s", Fields: 1<<11 - 1, Settings: task.QueueSettings{MaxTasks: 1000, MaxBytes: 1 << 20, DeadLetterQueue: "dead"}},
 		&task.SetQueue{Queue: "s", Fields: task.FieldDeadLetterRetention, Settings: task.QueueSettings{DeadLetterRetention: hour}},
 		&task.SetQueue{Queue: "s", Fields: task.FieldKeepStepValues, Settings: task.QueueSettings{KeepStepValues: true}},
+		setAll(task.QueueSettings{Fairness: task.FairnessTime, BegunFirst: true}),
+		&task.Finish{Outcomes: []task.Outcome{{ID: 1, Token: 1, Kind: task.OutcomeUnstarted}}},
 		&task.Enqueue{Tasks: []task.NewTask{{
 			Queue: "s", Kind: "b", UniqueKey: "d", UniqueMode: task.UniqueDebounce, Delay: second, MaxWait: hour, MaxAttempts: 1, TTL: 1,
 		}}},

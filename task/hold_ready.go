@@ -29,6 +29,7 @@ func (t *fairKey) markHeld(m *Machine, q *queue, held bool) {
 		}
 	}
 	m.updateShares(t)
+	m.updateStanding(q, t)
 	m.dropFairKeyIfUnused(t)
 }
 

@@ -74,6 +74,7 @@ func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
 	if own == 0 {
 		return
 	}
+	timedOut := m.isWaitOver(r)
 	j := m.journalOf(r)
 	e := j.at(own)
 	// An operator may retry a child before its parent. If the child then completes, its result replaces the unhandled failure.
@@ -91,7 +92,7 @@ func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
 	if racing {
 		m.decideRaces(s, r)
 	}
-	m.resumeIfReady(s, r)
+	m.resumeAnswered(s, r, timedOut)
 }
 
 // findChild returns the offsets of a child's entry and of an earlier entry with the same ID, which was copied from another cluster. Either

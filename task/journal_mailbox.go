@@ -278,7 +278,7 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 	x := m.tasks.extend(r)
 	x.attempt, x.deaths = 0, 0
 	m.resetFailures(r)
-	m.placeLast(r)
+	m.placeBegun(r)
 	m.transit(s, r, Pending)
 	return true
 }

@@ -72,8 +72,9 @@ func (c *Signal) apply(m *Machine) Result {
 	default:
 		r := m.tasks.at(s)
 		m.expireEntries(s, r)
+		timedOut := m.isWaitOver(r)
 		item.Code, item.Other = m.send(s, r, c)
-		m.resumeIfReady(s, r)
+		m.resumeAnswered(s, r, timedOut)
 		item.State = r.state
 	}
 	return Result{Items: []Item{item}}

@@ -35,7 +35,11 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	}
 	ready := len(awaited) == 0 || o.First && len(awaited) < len(numbers)
 	if ready || !o.Shielded && m.interruptWait(s, r, numbers) {
-		m.placeLast(r)
+		if ready && j.isAnswered(numbers, x.started) {
+			m.placeBegun(r)
+		} else {
+			m.placeLast(r)
+		}
 		m.transit(s, r, Pending)
 		return
 	}
@@ -190,6 +194,20 @@ func (e entry) atDeadline() (EntryState, string) {
 	default:
 		return EntryTimedOut, ""
 	}
+}
+
+// isWaitOver reports whether a task is suspended, and enough of its entries have finished.
+func (m *Machine) isWaitOver(r *record) bool {
+	return m.isSuspended(r) && m.journalOf(r).get(journalRemaining) == 0
+}
+
+// resumeAnswered is resumeIfReady after a signal or the end of a child. timedOut means that a deadline had already ended the wait.
+func (m *Machine) resumeAnswered(s slot, r *record, timedOut bool) {
+	if m.isWaitOver(r) && !timedOut {
+		m.toBegun(s, r)
+		return
+	}
+	m.resumeIfReady(s, r)
 }
 
 // resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise updates its reason and timer.

@@ -59,6 +59,7 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	share := m.tree.at(r.owner).parent
 	m.chargeLease(m.queueOf(r), m.fairKeys.get(m.tree.at(share).key))
 	m.leave(i, r)
+	m.prepareUndo(r)
 	if r.flags&flagJournal != 0 {
 		m.expireEntries(i, r)
 	}
@@ -147,7 +148,7 @@ func (m *Machine) entryLane(s *session, i int) (lane uint32) {
 }
 
 // bestLane returns the lane of q that serves the session next. It considers only tasks with a kind and required labels that suit the
-// session, and orders them by priority (adjusted for waiting time if aging is enabled), then fair key turn, then ready order. It passes
+// session, and orders them by priority (adjusted for waiting time if aging is enabled), and then by tree.less. It passes
 // over tasks that may not share a worker with those that the session holds; see isolation.go.
 func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 	if q.freeSlots() == 0 {
@@ -158,7 +159,8 @@ func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 	for mask := m.openTo(s, q, admitted); mask != 0; {
 		p := uint8(bits.Len16(mask) - 1)
 		mask &^= 1 << p
-		c := m.bestClass(s, q, admitted, p)
+		begun, other := m.bestClasses(s, q, admitted, p)
+		c := m.tree.better(begun, other)
 		if c == 0 {
 			continue
 		}
@@ -166,7 +168,7 @@ func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 		if q.settings.PriorityAging == 0 {
 			return lane, true
 		}
-		age := m.age(q, m.tasks.at(m.tree.at(lane).head))
+		age := max(m.ageOfFirst(q, begun), m.ageOfFirst(q, other)) // begun tasks must not hide the wait of those that they overtake
 		if best == 0 || age > bestAge {
 			best, bestAge = lane, age
 		}
@@ -177,6 +179,15 @@ func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 // age returns how long a task has been ready, plus the aging bonus for its priority.
 func (m *Machine) age(q *queue, r *record) Duration {
 	return m.now - first(m.tasks.extra(r).ready, r.enqueued) + Duration(m.tasks.shape(r).priority)*q.settings.PriorityAging
+}
+
+// ageOfFirst returns the age of the task that is served next below a node. For node 0, it returns less than any age.
+func (m *Machine) ageOfFirst(q *queue, node uint32) Duration {
+	if node == 0 {
+		return math.MinInt64
+	}
+	lane := m.tree.at(m.tree.first(node))
+	return m.age(q, m.tasks.at(lane.head))
 }
 
 // openTo returns a bit mask of the priorities that may have tasks for the session.
@@ -194,11 +205,13 @@ func (m *Machine) openTo(s *session, q *queue, admitted risks) (mask uint16) {
 	return mask
 }
 
-// bestClass returns the class of priority p that serves the session next, or 0.
-func (m *Machine) bestClass(s *session, q *queue, admitted risks, p uint8) (best uint32) {
+// bestClasses returns the classes of priority p that serve the session next, among the begun tasks and among the others. Either may be 0.
+func (m *Machine) bestClasses(s *session, q *queue, admitted risks, p uint8) (begun, other uint32) {
 	consider := func(c uint32) {
-		if best == 0 || m.tree.less(c, best) {
-			best = c
+		if isBegun(m.tree.at(c).order) {
+			begun = m.tree.better(begun, c)
+		} else {
+			other = m.tree.better(other, c)
 		}
 	}
 	for _, st := range q.stages {
@@ -225,7 +238,7 @@ func (m *Machine) bestClass(s *session, q *queue, admitted risks, p uint8) (best
 			}
 		}
 	}
-	return best
+	return begun, other
 }
 
 // freeSlots returns how many more tasks of the queue may run now.

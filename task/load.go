@@ -199,6 +199,7 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 			return fmt.Errorf("%w: running without a session", errCorrupt)
 		}
 		r.owner = owner
+		m.undo.remember(r.id, t.before)
 		l.running = append(l.running, orderedSlot{order: int64(t.token), slot: s})
 	case Blocked:
 		c := m.coldOf(r)
@@ -245,8 +246,8 @@ func (l *Loader) Machine() (*Machine, error) {
 	}
 	m.sortSticky()
 	m.documents.loaded = m.lastToken
-	m.loading = false
 	m.resumeLimits()
+	m.loading = false
 	m.resumeWaiters()
 	if err := m.finishLoadingSchedules(); err != nil {
 		return nil, err

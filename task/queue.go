@@ -30,6 +30,7 @@ type queue struct {
 	keysBySize [keySizes]uint32 // heads of its lists of fair keys, or 0; see fairKey.size
 	active     int              // fair keys with pending tasks
 	turns      int64            // last turn assigned to a fair key
+	clock      fairClock        // see fair_time.go
 	limiter                     // enforces settings.Rate
 	limited    bool             // throttled by settings.Rate
 
@@ -133,6 +134,7 @@ func (c *SetQueue) apply(m *Machine) Result {
 			return Result{Code: code}
 		}
 	}
+	fairness := q.settings.Fairness
 	m.countSettings(q, -1)
 	for _, f := range settingsFields {
 		if c.Fields&f.bit != 0 {
@@ -147,7 +149,7 @@ func (c *SetQueue) apply(m *Machine) Result {
 	if expires && q.live[DeadLetter] > 0 {
 		m.expiry.plan(m.now)
 	}
-	if c.Fields&fieldsLimits != 0 {
+	if c.Fields&fieldsLimits != 0 || q.settings.Fairness != fairness {
 		m.applyQueueLimits(q)
 	}
 	return Result{}

@@ -204,6 +204,7 @@ const (
 	tagKeepStepValues
 	tagFairnessTime
 	tagBegunFirst
+	tagFairClock
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {

@@ -8,6 +8,9 @@ type bucket Time
 
 func (b *bucket) take(r Rate, now Time) { *b = bucket(after(max(Time(*b), now), r.interval())) }
 
+// refund returns a token. A bucket that it fills is reset by arm, so refunds never exceed the burst.
+func (b *bucket) refund(r Rate) { *b -= bucket(r.interval()) }
+
 // clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without the
 // limit, a queue whose rate rises from one task per hour to one per second could still wait an hour.
 //

@@ -7,7 +7,8 @@ const priorities = 10
 //
 // Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order is below or above all earlier ones, and
 // a state file's tasks are linked by ascending order. There are two exceptions. setPriority inserts between two tasks in the
-// lane of a singleton key. Tasks with a heldOrder stay at the front, and are about as few as a key runs at once.
+// lane of a singleton key. A task with a heldOrder or an undone lease is inserted among the other returned tasks at the front, which are
+// about as few as the workers hold at once.
 func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
 
 // linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if session is 0.
@@ -36,7 +37,8 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 		m.tasks.at(l.head).prev = s
 		l.head = s
 	case r.order < m.tasks.at(l.tail).order:
-		r.next = m.successor(l, r.order)
+		r.next = m.successor(n, r.order)
+		m.lastInserted = s
 		r.prev = m.tasks.at(r.next).prev
 		m.tasks.at(r.prev).next, m.tasks.at(r.next).prev = s, s
 	default:
@@ -50,9 +52,14 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 }
 
 // successor returns the lane's first task with a higher order than the given one, which must lie between the orders of the lane's head and
-// tail. It searches from both ends.
-func (m *Machine) successor(l *node, order int64) slot {
-	for front, back := l.head, l.tail; ; front, back = m.tasks.at(front).next, m.tasks.at(back).prev {
+// tail. It searches from both ends. A worker returns its tasks in order, so it skips to the last insertion if it can.
+func (m *Machine) successor(lane uint32, order int64) slot {
+	l := m.tree.at(lane)
+	from := l.head
+	if hint := m.tasks.at(m.lastInserted); hint.state == Pending && hint.owner == lane && hint.order < order {
+		from = m.lastInserted
+	}
+	for front, back := from, l.tail; ; front, back = m.tasks.at(front).next, m.tasks.at(back).prev {
 		if m.tasks.at(front).order > order {
 			return front
 		}
@@ -96,7 +103,7 @@ func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r 
 	if g == nil && m.isLaneFor(f.lane, q, t, session, r) {
 		return f.lane
 	}
-	st := m.stageFor(q, stageKey{f.requirement, session}, f.require)
+	st := m.stageFor(q, stageKey{f.requirement, isBegun(r.order), session}, f.require)
 	shape := m.tasks.shape(r)
 	key := classKey{queue: q.number, kind: shape.kind, stage: st.number, risk: m.tasks.riskOf(r), priority: shape.priority}
 	class, ok := m.tree.classes[key]
@@ -140,7 +147,7 @@ func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r
 	}
 	n, shape := m.tree.at(share.parent), m.tasks.shape(r)
 	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.risk == m.tasks.riskOf(r) && share.key == t.number &&
-		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, session}
+		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, isBegun(r.order), session}
 }
 
 // dropLane removes an empty lane, and also its share and class if they become empty.
@@ -210,11 +217,16 @@ func (m *Machine) refresh(n *node) bool {
 		return false
 	}
 	first := m.tree.at(n.children.heap[0])
-	n.turn, n.order = first.turn, first.order
+	n.load = first.load
+	n.reading = first.reading
+	n.turn = first.turn
+	n.order = first.order
 	if n.parent == 0 {
 		return !n.held
 	}
 	t := m.fairKeys.get(n.key)
+	n.load = t.load
+	n.reading = t.reading
 	n.turn = t.turn
 	return !t.closed && !t.held
 }

@@ -7,20 +7,22 @@ import "slices"
 //   - A share holds the tasks of one class with the same fair key.
 //   - A lane is a list of the tasks of one share with the same singleton key, in ready order.
 //
-// A node is open if a task below it may be leased. Open nodes are in their parent's heap, ordered by fair key turn and then by ready order.
+// A node is open if a task below it may be leased. Open nodes are in their parent's heap, in the order of tree.less.
 // A lane whose singleton key is taken, a share whose fair key is throttled or held, and a class whose kind is held are in no heap, so they
 // add no cost to dispatch.
 //
-// Invariant: an open share or class has the order of its first child. A share has the turn of its fair key, and a class that of its first
-// child. Both fields are undefined for a node without open children.
+// Invariant: an open share or class has the order of its first child. A share has the load, reading and turn of its fair key, and a class
+// those of its first child. These fields are undefined for a node without open children.
 type node struct {
-	turn   int64
-	order  int64
-	parent uint32 // 0 for a class
-	place  uint32 // position in the parent's heap, from 1; 0 if the node is not open
-	count  uint32 // tasks in a lane, or below the open children of a share or class
-	key    uint32 // number of a class's stage, a share's fair key or a lane's singleton key
-	index  uint32 // a class's kind, or the index in fairKey.shares or singleton.lanes
+	reading reading
+	turn    int64
+	order   int64
+	load    uint32
+	parent  uint32 // 0 for a class
+	place   uint32 // position in the parent's heap, from 1; 0 if the node is not open
+	count   uint32 // tasks in a lane, or below the open children of a share or class
+	key     uint32 // number of a class's stage, a share's fair key or a lane's singleton key
+	index   uint32 // a class's kind, or the index in fairKey.shares or singleton.lanes
 
 	head, tail uint32 // a lane's first and last slot; a class's queue and index in queue.classes
 	children   *nodeChildren
@@ -126,12 +128,27 @@ func (t *tree) first(i uint32) uint32 {
 	return i
 }
 
+// less reports whether node a is served before node b. Loads and readings are 0 unless the queue shares time.
 func (t *tree) less(a, b uint32) bool {
 	x, y := t.at(a), t.at(b)
+	if x.load != y.load {
+		return x.load < y.load
+	}
+	if x.reading != y.reading {
+		return x.reading.since(y.reading) < 0
+	}
 	if x.turn != y.turn {
 		return x.turn < y.turn
 	}
-	return x.order < y.order
+	return leaseOrder(x.order) < leaseOrder(y.order)
+}
+
+// better returns the node that is served first. Either node may be 0, for none.
+func (t *tree) better(a, b uint32) uint32 {
+	if a == 0 || b != 0 && t.less(b, a) {
+		return b
+	}
+	return a
 }
 
 func (t *tree) setPosition(i uint32, place int) { t.at(i).place = uint32(place) }
@@ -198,8 +215,7 @@ func (t *tree) each(parent uint32, fn func(child uint32) bool) {
 	}
 }
 
-// stage holds the open classes of a queue whose tasks require the same labels and are reserved for the same session. A worker's eligibility
-// is checked once for the whole stage.
+// stage holds the open classes of a queue whose tasks have the same stageKey. A worker's eligibility is checked once for the whole stage.
 type stage struct {
 	number   uint32
 	key      stageKey
@@ -213,6 +229,7 @@ type stage struct {
 // stageKey holds the attributes that the tasks of a stage share.
 type stageKey struct {
 	requirement uint32 // interned number of the required labels, or 0
+	begun       bool   // see begun_first.go
 	session     uint64 // session for which the tasks are reserved, or 0
 }
 

@@ -2,8 +2,8 @@ package task
 
 // Place is the position of a pending task in its queue.
 type Place struct {
-	// Ahead is the number of pending tasks with the same fair key that will be leased first, because they have a higher priority or are
-	// older. It is capped at the requested bound.
+	// Ahead is the number of pending tasks with the same fair key that will be leased first, because they have a higher priority, are
+	// older or have begun. It is capped at the requested bound.
 	Ahead int
 	// Keys is the number of fair keys with pending tasks in the queue. Tasks without a key count as one key.
 	Keys int
@@ -19,17 +19,36 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	q := m.queueOf(r)
 	p := Place{Keys: q.active}
 	t := m.fairKeys.get(m.tree.at(m.tree.at(r.owner).parent).key)
+	age := m.agesInKey(q, t)
 	for _, share := range t.shares {
 		m.tree.each(share, func(lane uint32) bool {
-			p.Ahead += m.aheadInLane(q, lane, r, bound-p.Ahead)
+			p.Ahead += m.aheadInLane(q, lane, r, age, bound-p.Ahead)
 			return p.Ahead < bound
 		})
 	}
 	return p, true
 }
 
+// agesInKey returns a function that gives the age with which a task of a fair key competes with other priorities. As in bestLane, a begun
+// task is at least as old as the tasks that it has overtaken.
+func (m *Machine) agesInKey(q *queue, t *fairKey) func(*record) Duration {
+	var overtaken [priorities]Duration
+	for _, share := range t.shares {
+		if n := m.tree.at(share); len(n.children.heap) > 0 && !isBegun(n.order) {
+			p := m.tree.at(n.parent).priority
+			overtaken[p] = max(overtaken[p], m.ageOfFirst(q, share))
+		}
+	}
+	return func(r *record) Duration {
+		if isBegun(r.order) {
+			return max(m.age(q, r), overtaken[m.tasks.shape(r).priority])
+		}
+		return m.age(q, r)
+	}
+}
+
 // aheadInLane counts the tasks of a lane that will be leased before r, up to bound.
-func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, bound int) (n int) {
+func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, age func(*record) Duration, bound int) (n int) {
 	priority := m.tasks.shape(r).priority
 	first := m.tasks.shape(m.tasks.at(m.tree.at(lane).head)).priority
 	if q.settings.PriorityAging == 0 && first != priority {
@@ -41,10 +60,10 @@ func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, bound int) (n in
 	for s := m.tree.at(lane).head; s != 0 && n < bound; n++ {
 		o := m.tasks.at(s)
 		if p := m.tasks.shape(o).priority; p == priority {
-			if o.order >= r.order {
+			if leaseOrder(o.order) >= leaseOrder(r.order) {
 				return n
 			}
-		} else if m.age(q, o) < m.age(q, r) || m.age(q, o) == m.age(q, r) && p < priority {
+		} else if age(o) < age(r) || age(o) == age(r) && p < priority {
 			return n
 		}
 		s = o.next
@@ -107,7 +126,7 @@ func (m *Machine) Hold(id ID) (h Hold) {
 			h.Singleton = g.holder
 		case g.running > 0:
 			h.Singleton = m.singletonHolder(g)
-		case g.ordered > 0 && r.order != g.next:
+		case g.ordered > 0 && readyOrder(r.order) != g.next:
 			h.Earlier = m.firstOf(g)
 		}
 	}
@@ -120,7 +139,7 @@ func (m *Machine) Hold(id ID) (h Hold) {
 // firstOf returns the pending task of an ordered singleton key that runs next.
 func (m *Machine) firstOf(g *singleton) ID {
 	for _, l := range g.lanes {
-		if r := m.tasks.at(m.tree.at(l).head); r.order == g.next {
+		if r := m.tasks.at(m.tree.at(l).head); readyOrder(r.order) == g.next {
 			return r.id
 		}
 	}

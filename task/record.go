@@ -12,6 +12,8 @@ const (
 	leveledMeta   = 2
 	// readyTask is the version of a task record that includes the time at which the task became ready.
 	readyTask = 2
+	// leasedTask is the version of a running task's record that includes that time, even if it is 0, and a beforeLease.
+	leasedTask = 3
 )
 
 // maxTimeout is the longest attempt timeout, in milliseconds.
@@ -21,12 +23,19 @@ const maxTimeout = (1<<63 - 1) / 1000
 func (m *Machine) appendTask(b []byte, r *record) []byte {
 	version := byte(recordVersion)
 	s, x := m.tasks.shape(r), m.tasks.extra(r)
-	if x.ready != 0 {
+	before, leased := m.undo.before[r.id]
+	switch {
+	case leased:
+		version = leasedTask
+	case x.ready != 0:
 		version = readyTask
 	}
 	b = append(b, version, byte(r.state), byte(x.reason), s.priority, r.holdings()|byte(x.basis)<<basisShift)
-	if x.ready != 0 {
+	if version >= readyTask {
 		b = appendInt(b, x.ready)
+	}
+	if leased {
+		b = before.append(b)
 	}
 	b = appendUint(b, uint64(s.queue))
 	b = appendBytes(b, m.kindOf(r))
@@ -39,7 +48,7 @@ func (m *Machine) appendTask(b []byte, r *record) []byte {
 	case Pending:
 		order, session = r.order, m.reservedFor(r)
 	case Running:
-		session = m.sessions.all[r.owner].id
+		order, session = r.order, m.sessions.all[r.owner].id
 	}
 	b = appendUint(appendInt(b, order), session)
 	b = appendUint(appendUint(appendUint(b, uint64(x.attempt)), uint64(s.maxAttempts)), uint64(x.failures))
@@ -71,6 +80,7 @@ type storedTask struct {
 	shape
 	kindName string
 	session  uint64
+	before   beforeLease
 	cold     []byte
 	origin   string // copied from the cold fields
 }
@@ -79,7 +89,7 @@ func readTask(b []byte) (storedTask, error) {
 	r := reader{b: b}
 	var t storedTask
 	version := r.byte()
-	if version != recordVersion && version != readyTask {
+	if version < recordVersion || version > leasedTask {
 		return t, errCorrupt
 	}
 	t.state, t.reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
@@ -91,6 +101,13 @@ func readTask(b []byte) (storedTask, error) {
 	}
 	if version == readyTask {
 		if t.ready = r.int(); t.ready == 0 {
+			r.fail()
+		}
+	}
+	if version == leasedTask {
+		t.ready = r.int()
+		t.before.read(&r)
+		if t.state != Running || t.before == (beforeLease{}) {
 			r.fail()
 		}
 	}
@@ -548,7 +565,9 @@ func (q *queue) appendTags(b []byte) []byte {
 	if q.keysUntil != 0 {
 		b = appendInt(append(b, tagKeysUntil), q.keysUntil)
 	}
-	return q.streak.appendTag(q.history.appendCorrections(b))
+	b = q.history.appendCorrections(b)
+	b = q.streak.appendTag(b)
+	return q.clock.appendTag(b)
 }
 
 func (q *queue) readTag(tag byte, r *reader) {
@@ -563,6 +582,8 @@ func (q *queue) readTag(tag byte, r *reader) {
 		q.history.readCorrection(r)
 	case tagFailureStreak:
 		q.streak.read(r)
+	case tagFairClock:
+		q.clock.read(r)
 	case tagKeysUntil:
 		q.keysUntil = r.int()
 	default:

@@ -238,6 +238,10 @@ func (d *repair) finish(m *Machine) {
 	for _, s := range d.tasks {
 		m.touch(s, m.tasks.at(s))
 	}
+	for t := range m.fairKeys.each { // a key's record or its tasks may be lost
+		m.updateStanding(m.queues[t.at.queue], t)
+		m.dropFairKeyIfUnused(t)
+	}
 	for _, lost := range d.stopped {
 		m.stopForLostStep(lost)
 	}

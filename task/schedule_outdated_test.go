@@ -61,6 +61,14 @@ func TestTickReplacesOnlyAnOutdatedRunThatCannotRun(t *testing.T) {
 			d.stop(d.attempt(task.Outcome{Kind: task.OutcomeFail, Delay: hour}))
 			newWorker(d)
 		}},
+		{name: "renamed after an unstarted release", level: task.LevelUnstarted, to: renamed, replaced: true, then: func(d *deploy) {
+			d.stop(d.attempt(task.Outcome{Kind: task.OutcomeUnstarted}))
+			d.worker("q", "other")
+		}},
+		{name: "unreached before an unstarted release", level: task.LevelUnstarted, to: changed, replaced: true, then: func(d *deploy) {
+			d.unreached(0)
+			d.attempt(task.Outcome{Kind: task.OutcomeUnstarted})
+		}},
 		{name: "changed and unreached", to: changed, then: unreached, replaced: true},
 		{name: "changed, unreached and pending", to: changed, then: func(d *deploy) { d.unreached(0) }, replaced: true},
 

@@ -20,7 +20,7 @@ type singleton struct {
 	running uint32
 	holder  ID     // ordered task that has started and not ended, or 0
 	ordered uint32 // pending ordered tasks, excluding the holder
-	next    int64  // lowest order of the pending tasks, excluding the holder; valid if ordered > 0
+	next    int64  // lowest readyOrder of the pending tasks, excluding the holder; valid if ordered > 0
 }
 
 // heldLane marks the key of a holder's lane.
@@ -64,7 +64,7 @@ func (g *singleton) admits(lane *node) bool {
 	case g.holder != 0:
 		return lane.key&heldLane != 0
 	}
-	return g.ordered == 0 || lane.order == g.next
+	return g.ordered == 0 || readyOrder(lane.order) == g.next
 }
 
 // singletonFor returns a queue's singleton key, creating it if necessary. It returns nil for the empty key.
@@ -126,7 +126,7 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 		g.next = math.MaxInt64
 		for _, l := range g.lanes {
 			if n := m.tree.at(l); n.key&heldLane == 0 {
-				g.next = min(g.next, m.tasks.at(n.head).order)
+				g.next = min(g.next, readyOrder(m.tasks.at(n.head).order))
 			}
 		}
 	}

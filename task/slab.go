@@ -3,7 +3,7 @@ package task
 // record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
-	order    int64  // ready order; lower values are leased first
+	order    int64  // its place among the pending tasks; see leaseOrder and leaseUndo
 	enqueued Time   // when it was accepted
 	hash     uint64 // its contribution to the state hash, as of the last hashing
 	payload  ref    // 0 if the payload is empty or only on disk

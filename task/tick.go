@@ -56,15 +56,23 @@ func (m *Machine) fire(s slot, r *record) {
 		m.touch(s, r)
 		m.tasks.extend(r).expires = 0
 		m.timers.set(s, m.tasks.deadline(r))
-	case x.expires != 0 && x.expires <= m.now && m.continuesOutage(r):
-		m.toFinished(s, r, Cancelled, ReasonExpired, nil)
 	case x.expires != 0 && x.expires <= m.now:
-		m.toDeadLetter(s, r, ReasonExpired)
+		m.expireTask(s, r)
 	case r.state == Pending:
 		m.unreserve(s, r)
 	default:
 		m.toPending(s, r)
 	}
+}
+
+// expireTask ends a task whose time to live has passed, and returns its new state.
+func (m *Machine) expireTask(s slot, r *record) State {
+	if m.continuesOutage(r) {
+		m.toFinished(s, r, Cancelled, ReasonExpired, nil)
+		return Cancelled
+	}
+	m.toDeadLetter(s, r, ReasonExpired)
+	return DeadLetter
 }
 
 // NextTimer returns the state time at which the next Tick is due, which may be in the past. It returns false if no Tick is needed, as while

@@ -69,7 +69,12 @@ func (m *Machine) rewindTask(s slot, r *record) {
 		m.touch(s, r)
 		x, c := *m.tasks.extra(r), m.coldOf(r)
 		w.moveDeadlines(r, &x, c.journal) // must run before the events' times are corrected
+		before := m.undo.before[r.id]
+		if before.basis != basisAbsolute {
+			before.expires = w.counted(before.expires, r.enqueued)
+		}
 		visit := func(fn func(Time) Time) {
+			before.started = fn(before.started)
 			r.enqueued, x.ready, x.started = fn(r.enqueued), fn(x.ready), fn(x.started)
 			if r.state == DeadLetter {
 				x.at = fn(x.at)
@@ -89,6 +94,7 @@ func (m *Machine) rewindTask(s slot, r *record) {
 			r.enqueued = enqueued
 		}
 		m.tasks.setExtra(r, x)
+		m.undo.remember(r.id, before)
 		m.timers.set(s, m.tasks.deadline(r))
 		if st := m.stepStateOf(r); st.cancel.At != 0 {
 			st.cancel.At = w.deadline(st.cancel.At)

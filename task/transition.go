@@ -114,6 +114,8 @@ func (m *Machine) leave(s slot, r *record) {
 		}
 		m.sessions.unlink(&m.tasks, r)
 		m.queueOf(r).running.remove(&m.tasks, r)
+		delete(m.undo.before, r.id)
+		m.chargeSlotTime(r)
 		m.vacate(r)
 		if r.flags&flagJournal != 0 {
 			m.settleUndone(r, false)

@@ -13,6 +13,9 @@ type Unreached struct {
 
 // noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the reason.
 func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
+	if o.Kind == OutcomeUnstarted {
+		return
+	}
 	index := &m.queueOf(r).unreached
 	if !o.isUnreached() && o.Kind != OutcomeRelease && o.Kind != OutcomeLost {
 		index.reached = max(index.reached, m.tasks.extra(r).token)

@@ -59,7 +59,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 		out.MissedSteps = message.MissedSteps(o.GetMissedSteps(), s.featureLevel)
 		return out, s.suspension(&out, r.Suspended)
 	case *pb.Outcome_Released:
-		out.Kind = task.OutcomeRelease
+		out.Kind = s.releaseKind(o.GetUnstarted())
 		return out, nil
 	}
 	return out, fault.Invalid("outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
@@ -128,6 +128,9 @@ func (s *Service) recorded(ctx context.Context, o *task.Outcome) (state task.Sta
 
 // repeats reports whether o is the outcome that ended the task's last lease.
 func repeats(t *task.Task, o *task.Outcome) bool {
+	if o.Kind == task.OutcomeUnstarted && t.Token < o.Token { // an undone lease leaves the task with its previous token
+		return t.State != task.Running
+	}
 	if t.Token != o.Token {
 		return false
 	}
@@ -212,13 +215,21 @@ func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.Snooze
 	return &pb.SnoozeResponse{}, err
 }
 
+// releaseKind returns the outcome of a release. A cluster that cannot undo a lease records a plain release.
+func (s *Service) releaseKind(unstarted bool) task.OutcomeKind {
+	if unstarted && s.featureLevel() >= task.LevelUnstarted {
+		return task.OutcomeUnstarted
+	}
+	return task.OutcomeRelease
+}
+
 // Release returns a task to its queue without counting the attempt.
 func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind = task.OutcomeRelease
+	o.Kind = s.releaseKind(req.GetUnstarted())
 	_, err = s.finish(ctx, o)
 	return &pb.ReleaseResponse{}, err
 }

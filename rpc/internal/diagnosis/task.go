@@ -458,18 +458,26 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 func (v explainer) turn(t *task.Task, place task.Place) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s", CountOf(ahead, "task"), t.Queue)
+	q, _ := v.Queue(t.Queue)
+	predictable := true
 	switch {
-	case place.Keys > 1:
-		if q, ok := v.Queue(t.Queue); ok { // assume that each key is served once per round
-			ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
-		}
+	case place.Keys > 1 && q.Settings.SharesTime():
+		predictable = false // the start depends on how long the other keys' tasks take
+		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys share the workers' time in queue %s",
+			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
+	case place.Keys > 1: // assume that each key is served once per round
+		ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
 		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
 			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
 	case place.Ahead == maxPosition:
 		text = fmt.Sprintf("is waiting for its turn: at least %d tasks are ahead of it in queue %s", ahead, t.Queue)
 	}
+	if q.Settings.BegunFirst {
+		predictable = false
+		text += "; work that has begun goes first (begun_first)"
+	}
 	r := &pb.Reason{Code: "waits_for_turn", Position: ahead}
-	if d := v.Pace(t.Queue).For(ahead); d > 0 && ahead > 0 {
+	if d := v.Pace(t.Queue).For(ahead); predictable && d > 0 && ahead > 0 {
 		r.Until = message.Timestamp(v.Now() + d)
 		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(v.Now()+d))
 	}

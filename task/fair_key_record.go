@@ -1,0 +1,59 @@
+package task
+
+// activeFairKey is the version of a fair key's record that includes its reading. Only an active key has one; see fair_time.go.
+const activeFairKey = 2
+
+func (t *fairKey) append(b []byte) []byte {
+	version := byte(recordVersion)
+	if t.activeWeight != 0 {
+		version = activeFairKey
+	}
+	b = append(b, version)
+	b = appendUint(b, uint64(t.at.queue))
+	b = appendBytes(b, t.at.key)
+	b = appendInt(b, t.turn)
+	b = appendUint(b, uint64(t.used))
+	b = appendInt(b, int64(t.limit))
+	if version == activeFairKey {
+		b = appendInt(b, int64(t.reading))
+	}
+	if t.own != nil {
+		b = t.own.append(b)
+	}
+	return b
+}
+
+// readFairKey loads a fair key from the state file.
+func (m *Machine) readFairKey(b []byte) error {
+	r := reader{b: b}
+	version := r.byteMax(activeFairKey)
+	number := r.uintMax(1<<32 - 1)
+	key := r.string()
+	turn := r.int()
+	used := uint16(r.uintMax(1<<16 - 1))
+	limit := bucket(r.int())
+	var at reading
+	if version == activeFairKey {
+		at = reading(r.int())
+	}
+	var own KeyLimits
+	if len(r.b) > 0 && key != "" {
+		own = r.keyLimits()
+	}
+	if r.done() != nil || version < recordVersion || number == 0 || number >= uint64(len(m.queues)) {
+		return errCorrupt
+	}
+
+	q := m.queues[number]
+	t := m.fairKeyFor(q, key)
+	t.turn = turn
+	t.used = used
+	t.limit = limit
+	t.reading = at
+	if version == activeFairKey {
+		q.clock.setWeight(t, t.weight)
+	}
+	q.setOwnLimits(m, t, own)
+	m.fairKeys.hashes.changed(t)
+	return nil
+}

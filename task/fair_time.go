@@ -1,0 +1,149 @@
+package task
+
+// With FairnessTime, a free slot goes to the fair key with the best standing: the lowest load, and then the lowest reading. Turns only
+// break ties. ADR 10 gives the reasons.
+//
+// A key is active while it has a running task, or a pending task that neither a hold nor a limit of the key keeps back. Each active key
+// has a reading on its queue's fairClock. It starts at the clock, and advances by the time of each lease, divided by the key's weight.
+
+const (
+	// maxLead is how far a charge may leave a key's reading from the clock. It bounds how long a key pays for a very long task, and how
+	// much credit it saves while it needs less than its share.
+	maxLead = 60 * second
+	// minSlotTime is the least that a lease costs. It advances a key of the highest weight, 1,000, by one microsecond, so that no key stays
+	// first while the state time does not advance.
+	minSlotTime = second / 1000
+)
+
+// reading is a position on a fairClock, in microseconds of slot time per unit of weight. It may wrap around, so only the difference
+// between two readings is meaningful.
+type reading int64
+
+// since returns how far r is ahead of o.
+func (r reading) since(o reading) Duration { return Duration(r - o) }
+
+// fairClock is the reading that each active key of a queue would have if the keys had shared the slot time exactly.
+//
+// Invariant: weight is the sum of the fair keys' activeWeight.
+type fairClock struct {
+	now    reading
+	rest   Duration // charged time that is too small to divide among the keys
+	weight int64    // not stored
+}
+
+// advance divides charged slot time among the active keys.
+func (c *fairClock) advance(charged Duration) {
+	c.rest += charged
+	c.now += reading(c.rest / c.weight)
+	c.rest %= c.weight
+}
+
+// setWeight changes the weight with which a key is counted.
+func (c *fairClock) setWeight(t *fairKey, weight uint16) {
+	c.weight += int64(weight) - int64(t.activeWeight)
+	t.activeWeight = weight
+}
+
+func (c *fairClock) appendTag(b []byte) []byte {
+	if c.now == 0 && c.rest == 0 {
+		return b
+	}
+	b = append(b, tagFairClock)
+	b = appendInt(b, int64(c.now))
+	return appendInt(b, c.rest)
+}
+
+func (c *fairClock) read(r *reader) {
+	c.now = reading(r.int())
+	c.rest = r.int()
+}
+
+// SharesTime reports whether the fair keys share the workers' time. Under a rate, starts are what is scarce, so the keys take turns.
+func (s *QueueSettings) SharesTime() bool {
+	return s.Fairness == FairnessTime && s.Rate.IsZero()
+}
+
+// slots returns the number of the key's running tasks, also for the empty key.
+func (t *fairKey) slots(q *queue) uint32 {
+	if t.at.key == "" {
+		return uint32(len(q.running) - q.runningWithKey)
+	}
+	return t.running
+}
+
+func (t *fairKey) isActive(q *queue) bool {
+	if !q.settings.SharesTime() {
+		return false
+	}
+	mayStart := t.pending > 0 && !t.held && !t.closed
+	return mayStart || t.slots(q) > 0
+}
+
+// currentLoad returns the value that fairKey.load must have. It is rounded down, because otherwise an idle key would always beat one with
+// a running task, whatever their weights.
+func (t *fairKey) currentLoad(q *queue) uint32 {
+	if t.activeWeight == 0 {
+		return 0
+	}
+	return t.slots(q) / uint32(t.activeWeight)
+}
+
+// updateStanding must follow every change to a key's weight, its running tasks or whether it is active.
+func (m *Machine) updateStanding(q *queue, t *fairKey) {
+	was := t.activeWeight != 0
+	is := t.isActive(q)
+	switch {
+	case !was && !is:
+		return
+	case m.loading: // the state file says which keys are active
+	case was && is:
+		q.clock.setWeight(t, t.weight)
+	case is:
+		q.clock.setWeight(t, t.weight)
+		t.reading = q.clock.now
+		m.touchFairKey(t)
+	default:
+		q.clock.setWeight(t, 0)
+		t.reading = 0
+		m.touchFairKey(t)
+	}
+	t.load = t.currentLoad(q)
+	m.updateShares(t)
+}
+
+// chargeSlotTime charges the lease of a running task to its fair key. The caller must then vacate the slot, which updates the standing.
+//
+// The clock advances only by what the key is charged. If it also advanced by the time beyond maxLead, it would leave the waiting keys
+// behind, and a new key would have to wait until all of them had caught up.
+func (m *Machine) chargeSlotTime(r *record) {
+	q := m.queueOf(r)
+	if !q.settings.SharesTime() || m.undo.inProgress {
+		return
+	}
+	t := m.fairKeyOf(q, m.keysOf(r))
+	weight := Duration(t.weight)
+	used := max(m.now-m.tasks.extra(r).started, minSlotTime)
+	lead := max(t.reading.since(q.clock.now), -maxLead)
+	charge := min(used/weight, maxLead-lead)
+
+	t.reading = q.clock.now + reading(lead+charge)
+	q.clock.advance(charge * weight)
+	m.touchFairKey(t)
+	m.touchQueue(q)
+}
+
+// standings checks the fair clocks, and which keys they count.
+func (c *checker) standings() {
+	for q := range c.m.allQueues() {
+		total := int64(0)
+		for t := range c.m.fairKeys.of(q) {
+			part := "fair key " + t.at.key + " of queue " + q.name
+			total += int64(t.activeWeight)
+			c.expect(part, 0, "its load", int64(t.load), int64(t.currentLoad(q)))
+			if !c.m.RewindingTime() { // a key may be throttled until its bucket is corrected
+				c.expect(part, 0, "its active weight", int64(t.activeWeight), int64(t.weight)*int64(b2i(t.isActive(q))))
+			}
+		}
+		c.expect("queue "+q.name, 0, "the weight of its active keys", q.clock.weight, total)
+	}
+}
