@@ -33,6 +33,7 @@ type entry struct {
 	position int64
 	id       string
 	version
+	task uint64    // the hash of the task from which keys and lane were derived
 	keys []key     // for which later rows wait
 	seen time.Time // when this row or a later one was first read
 	lane *lane     // nil if the row is parked
@@ -167,7 +168,7 @@ func (b *backlog) hasFullBatch(now time.Time) bool {
 	b.queueHeads(now)
 	rows := 0
 	for _, l := range b.lanes {
-		rows += min(l.room(now), len(l.heads[fresh]))
+		rows += len(l.heads[fresh])
 	}
 	return rows >= outboxBatch
 }

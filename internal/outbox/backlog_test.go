@@ -102,6 +102,29 @@ func TestFullQueueIsProbedOnceASecondAndResumes(t *testing.T) {
 	}
 }
 
+func TestNewRowsAreTriedAtOnceAndDoNotPostponeProbes(t *testing.T) {
+	var s simulation
+	for range 2000 {
+		s.insert("full")
+	}
+	s.run(time.Millisecond, never)
+	if len(s.requests) != 2000 {
+		t.Fatalf("got %d requests, want one for each of 2000 rows", len(s.requests))
+	}
+	s.requests = nil
+	for range 600 {
+		s.insert("full")
+		s.run(100*time.Millisecond, never)
+	}
+	byState := map[state]int{}
+	for _, e := range s.requests {
+		byState[e.state]++
+	}
+	if byState[waiting] != 600 || byState[noRoom] != 60 {
+		t.Errorf("got %d first tries and %d retries in a minute, want 600 and 60", byState[waiting], byState[noRoom])
+	}
+}
+
 func TestOversizedRowDoesNotSlowItsQueue(t *testing.T) {
 	var s simulation
 	fits := func(e *entry) bool { return e.position > 1 }
@@ -129,8 +152,8 @@ func TestRefusalsAreProportionalToAcceptedRows(t *testing.T) {
 		accepted++
 		return true
 	})
-	if s.rows.len > 0 || len(s.requests) > 3*rows {
-		t.Errorf("%d rows are left after %d requests, want none after at most %d", s.rows.len, len(s.requests), 3*rows)
+	if s.rows.len > 0 || len(s.requests) > 4*rows { // the first try, two refused retries and the accepted one
+		t.Errorf("%d rows are left after %d requests, want none after at most %d", s.rows.len, len(s.requests), 4*rows)
 	}
 }
 
@@ -141,7 +164,7 @@ func TestRowsInDoubtAreProbedWithTheirChainsDespiteABacklog(t *testing.T) {
 	}
 	s.run(time.Millisecond, never)
 	for position := range int64(10) {
-		s.put(&entry{position: 5000 + position, keys: []key{1}, version: version{inDoubt: true}}, "q", 0, s.now)
+		s.put(&entry{position: 5000 + position, keys: []key{1}, version: version{state: noRoom, inDoubt: true}}, "q", 0, s.now)
 	}
 	longest := 0
 	for range kinds {

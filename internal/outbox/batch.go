@@ -19,31 +19,35 @@ func (c *chain) head() *entry { return c.rows[0] }
 type batch struct {
 	chains  []*chain
 	chainOf map[*entry]*chain
-	taken   map[*lane]int
+	began   time.Time
+	taken   map[*lane]int // the number of paced rows
 }
 
 // nextBatch takes heads from the lanes in turn, and then lengthens their chains evenly.
 func (b *backlog) nextBatch(now time.Time) *batch {
 	b.queueHeads(now)
-	t := &batch{chainOf: map[*entry]*chain{}, taken: map[*lane]int{}}
-	full := func(l *lane) bool { return len(t.chainOf) >= outboxBatch || t.taken[l] >= l.room(now) }
+	t := &batch{chainOf: map[*entry]*chain{}, began: now, taken: map[*lane]int{}}
 	var lanes []*lane
 	for _, l := range b.lanes {
 		lanes = append(lanes, l)
 	}
 	for len(lanes) > 0 {
-		lanes = slices.DeleteFunc(lanes, func(l *lane) bool { return full(l) || !b.begin(t, l) })
+		lanes = slices.DeleteFunc(lanes, func(l *lane) bool { return t.isFull() || !b.begin(t, l) })
 	}
 	for growing := slices.Clone(t.chains); len(growing) > 0; {
-		growing = slices.DeleteFunc(growing, func(c *chain) bool { return full(c.head().lane) || !b.extend(t, c) })
+		growing = slices.DeleteFunc(growing, func(c *chain) bool { return t.isFull() || !t.hasRoom(c.head().lane) || !b.extend(t, c) })
 	}
 	return t
 }
 
+func (t *batch) isFull() bool { return len(t.chainOf) >= outboxBatch }
+
+func (t *batch) hasRoom(l *lane) bool { return t.taken[l] < l.room(t.began) }
+
 // begin starts a chain with the lane's next head, if it has one. A head with a sent_at gets its whole chain, whatever the lane's room,
 // because a rejection must renew sent_at for all rows that were claimed with it.
 func (b *backlog) begin(t *batch, l *lane) bool {
-	head := l.pop(b.isHead)
+	head := l.pop(t.hasRoom(l), b.isHead)
 	if head == nil {
 		return false
 	}
@@ -79,7 +83,9 @@ func (b *backlog) mayJoin(t *batch, c *chain, e *entry) bool {
 
 func (t *batch) add(c *chain, e *entry) {
 	c.rows, t.chainOf[e] = append(c.rows, e), c
-	t.taken[c.head().lane]++
+	if e != c.head() || e.state != waiting {
+		t.taken[c.head().lane]++
+	}
 }
 
 func (t *batch) rows() (all []*entry) {
@@ -89,7 +95,7 @@ func (t *batch) rows() (all []*entry) {
 	return all
 }
 
-// pace adjusts the batch's lanes to its results.
+// pace adjusts the batch's lanes to its results. It skips those that were waiting for a probe, which new rows must not postpone.
 func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 	accepted, refused := map[*lane]int{}, map[*lane]int{}
 	for e := range t.chainOf {
@@ -99,8 +105,10 @@ func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 			refused[e.lane]++
 		}
 	}
-	for l := range t.taken {
-		l.adjust(accepted[l], refused[l], now)
+	for _, c := range t.chains {
+		if l := c.head().lane; l.room(t.began) > 0 {
+			l.adjust(accepted[l], refused[l], now) // idempotent
+		}
 	}
 }
 

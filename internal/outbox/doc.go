@@ -32,5 +32,5 @@
 // # Work
 //
 // The work for a row does not depend on the number of other rows. An index reads the table into a backlog in memory, which orders the rows
-// of each key. A lane paces the rows of each queue. A batch takes rows from the lanes, and is claimed, sent and recorded together.
+// of each key. A lane paces the retries of each queue. A batch takes rows from the lanes, and is claimed, sent and recorded together.
 package outbox

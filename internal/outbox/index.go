@@ -184,7 +184,17 @@ func (x *index) add(r record, sleep time.Duration) {
 	if (r.state == noRoom || r.state == oversized) && !x.once { // a relay of version 0.7.0 may have set a long backoff
 		r.dueIn = min(r.dueIn, outboxProbe)
 	}
-	x.put(&entry{position: r.position, id: r.id, version: r.version, keys: keys}, queue, max(r.dueIn, sleep), time.Now())
+	e := &entry{position: r.position, id: r.id, version: r.version, task: maphash.String(x.seed, r.task), keys: keys}
+	x.put(e, queue, max(r.dueIn, sleep), time.Now())
+}
+
+// markEdited marks the claimed rows whose tasks have changed since they were read.
+func (x *index) markEdited(entries []*entry, claimed map[string]*outboxRow) {
+	for _, e := range entries {
+		if row := claimed[e.id]; row != nil {
+			row.edited = maphash.String(x.seed, row.task) != e.task
+		}
+	}
 }
 
 func positionsOf(entries []*entry) []int64 {

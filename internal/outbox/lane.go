@@ -7,9 +7,9 @@ import (
 
 // The kinds of heads. They take turns, so that no kind can starve another.
 const (
-	fresh    = iota
-	retried  // it has an error
-	doubtful // it has a sent_at, which only a request can renew before the servers forget it
+	fresh    = iota // it has no error
+	retried         // it has an error
+	doubtful        // it also has a sent_at, which only a request can renew before the servers forget it
 	kinds
 )
 
@@ -19,9 +19,11 @@ type laneName struct {
 	oversized bool
 }
 
-// lane paces the rows of one queue. After a batch in which the queue refused a row for lack of room, the next batch has twice as many rows
-// as the queue accepted. If it accepted none, the lane sends one row, the probe, per outboxProbe. A batch without refusals can only widen
-// the window. So the refusals are at most proportional to the accepted rows, plus the probes.
+// lane paces the rows of one queue, except for fresh heads: only a request shows whether a row needs room.
+//
+// After a batch in which the queue refused a row for lack of room, the next batch has twice as many paced rows as the queue accepted. If it
+// accepted none, the lane sends one, the probe, per outboxProbe. A batch without refusals can only widen the window. So the refusals are at
+// most proportional to the rows, plus the probes.
 //
 // A refused row rejoins its lane at the end, so the probe rotates, and a large row does not hold back smaller ones.
 type lane struct {
@@ -29,31 +31,43 @@ type lane struct {
 	rows    int             // entries that refer to this lane
 	heads   [kinds][]*entry // first in, first out; some may no longer be heads
 	turn    int             // the kind that is taken next
-	window  int             // how many rows the next batch may have
-	probeAt time.Time       // no row is sent before this time
+	window  int             // how many paced rows the next batch may have
+	probeAt time.Time       // no paced row is sent before this time
 }
 
 func (l *lane) push(e *entry) {
-	kind := fresh
-	if e.inDoubt {
+	kind := retried
+	if e.state == waiting {
+		kind = fresh
+	} else if e.inDoubt {
 		kind = doubtful
-	} else if e.state != waiting {
-		kind = retried
 	}
 	l.heads[kind], e.queued = append(l.heads[kind], e), true
 }
 
-// pop returns the next queued row that is still a head, or nil.
-func (l *lane) pop(isHead func(*entry) bool) *entry {
+// pop returns the next queued row that is still a head, or nil. Without room, it returns only fresh heads.
+func (l *lane) pop(hasRoom bool, isHead func(*entry) bool) *entry {
+	if !hasRoom {
+		return l.popKind(fresh, isHead)
+	}
 	for range kinds {
-		heads := &l.heads[l.turn]
+		e := l.popKind(l.turn, isHead)
 		l.turn = (l.turn + 1) % kinds
-		for len(*heads) > 0 {
-			e := (*heads)[0]
-			(*heads)[0], *heads, e.queued = nil, (*heads)[1:], false
-			if isHead(e) {
-				return e
-			}
+		if e != nil {
+			return e
+		}
+	}
+	return nil
+}
+
+func (l *lane) popKind(kind int, isHead func(*entry) bool) *entry {
+	for len(l.heads[kind]) > 0 {
+		e := l.heads[kind][0]
+		l.heads[kind][0] = nil
+		l.heads[kind] = l.heads[kind][1:]
+		e.queued = false
+		if isHead(e) {
+			return e
 		}
 	}
 	return nil
@@ -63,7 +77,7 @@ func (l *lane) hasHeads() bool {
 	return slices.ContainsFunc(l.heads[:], func(heads []*entry) bool { return len(heads) > 0 })
 }
 
-// room returns how many rows a batch may take now.
+// room returns how many paced rows a batch may take now.
 func (l *lane) room(now time.Time) int {
 	if now.Before(l.probeAt) {
 		return 0

@@ -211,6 +211,7 @@ func (r *run) relayBatch(ctx context.Context, t *batch) (done Drained, err error
 	if err != nil {
 		return done, err
 	}
+	r.markEdited(t.rows(), claimed)
 	var sendErr error
 	if len(claimed) > 0 {
 		if err = r.table.hold(ctx, func(ctx context.Context) { sendErr = r.relay.send(ctx, t.chains, claimed) }); err != nil {

@@ -34,6 +34,7 @@ type outboxRow struct {
 	claim    string    // in SQLite, the row's number of claims, including this one
 	sentAt   time.Time // no request for this row was applied before this time
 	inDoubt  bool      // a request for this row may have been applied, or may still be on its way
+	edited   bool      // its keys may have changed, so it must be read again before it is sent
 
 	enqueued   bool
 	refusal    string // why the row was not enqueued

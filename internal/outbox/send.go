@@ -37,6 +37,8 @@ func (o *Relay) sendChain(ctx context.Context, c *chain, claimed map[string]*out
 			holder = nil
 		case holder != nil:
 			row.waitFor(holder)
+		case row.edited:
+			holder = row
 		case failed.Load():
 			return err
 		default:

@@ -45,6 +45,8 @@ func TestResume(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database, db *sql.DB) {
 		for name, test := range map[string]func(*shop){
 			"a full queue is probed while others pass":   fullQueueIsProbed,
+			"rows that need no room pass a full queue":   rowsThatNeedNoRoomPass,
+			"redirected rows keep their order":           redirectedRowsKeepOrder,
 			"an oversized row holds back only its key":   oversizedRowHoldsOnlyItsKey,
 			"oversized rows do not slow their queue":     oversizedRowsDoNotSlowTheirQueue,
 			"the backoff of version 0.7.0 is cut short":  oldBackoffIsCutShort,
@@ -91,6 +93,45 @@ func fullQueueIsProbed(s *shop) {
 	s.want(want)
 }
 
+func rowsThatNeedNoRoomPass(s *shop) {
+	const rows = 700
+	s.capacity("default", 1)
+	must(s.c.Enqueue(s.Context(), receipt{1, "reminder"}, client.Unique("reminder"), client.UniqueMode(client.Replace)))
+	s.commit(slices.Repeat([]client.NewTask{{Args: receipt{}}}, rows)...)
+	s.commit(booking("urgent", 1))
+	s.run(s.db)
+	s.await("SELECT count(error) FROM rowlock_outbox", fmt.Sprint(rows+1), func() {})
+	s.redirect("urgent")
+	s.commit(client.NewTask{Args: receipt{2, "reminder"}, Options: []client.Option{client.Unique("reminder"), client.UniqueMode(client.Replace)}})
+	s.awaitRows(rows)
+	s.want(map[string][]int64{"urgent": {1}, "reminder": {2}})
+}
+
+// redirect points an account's rows at another queue, and clears their errors.
+func (s *shop) redirect(account string) {
+	edit := map[string]string{"sqlite": `json_set(task, '$.queue', 'other')`, "pgx": `jsonb_set(task, '{queue}', '"other"')`}[s.driver]
+	must(s.db.Exec("UPDATE rowlock_outbox SET task = "+edit+", error = NULL WHERE task ->> 'singleton_key' = $1", account))
+}
+
+// Only the first row has an error to clear, so the relay still knows the others by their old key. The new queue has room only for those.
+func redirectedRowsKeepOrder(s *shop) {
+	large := strings.Repeat("x", 3000)
+	s.limit(1)
+	must(s.c.Queues().Set(s.Context(), "other", client.QueueSettings{MaxBytes: 2000}, "max_bytes"))
+	s.commit(client.NewTask{Args: receipt{1, large}, Options: []client.Option{client.Ordered("a")}}, booking("a", 2), booking("a", 3))
+	r := s.newRelay()
+	s.start(r)
+	s.await("SELECT count(error) FROM rowlock_outbox", "1", func() {})
+	s.awaitPolls(r, 2)
+	s.redirect("a")
+	s.await(`SELECT count(*) FROM rowlock_outbox WHERE error LIKE 'queue "other"%'`, "1", func() {})
+	s.awaitPolls(r, 3)
+	s.want(nil)
+	must(s.c.Queues().Set(s.Context(), "other", client.QueueSettings{}, "max_bytes"))
+	s.awaitRows(0)
+	s.want(map[string][]int64{large: {1}, "a": {2, 3}})
+}
+
 func oversizedRowHoldsOnlyItsKey(s *shop) {
 	s.limit(2000)
 	large := strings.Repeat("x", 3000)
@@ -131,7 +172,7 @@ func oversizedRowsDoNotSlowTheirQueue(s *shop) {
 	s.awaitRows(0)
 }
 
-// oldBackoffIsCutShort also checks that the relay recognizes each of the server's messages.
+// oldBackoffIsCutShort also pins the server's messages, which released relays match, and checks that this relay recognizes each.
 func oldBackoffIsCutShort(s *shop) {
 	ctx, queues := s.Context(), s.c.Queues()
 	s.limit(1)
@@ -144,6 +185,16 @@ func oldBackoffIsCutShort(s *shop) {
 	s.commit(booking("default", 1), booking("full", 1, client.Queue("full")), booking("draining", 1, client.Queue("draining")),
 		booking("team", 1, client.Queue("team")))
 	drain(s.T, s.newRelay(), 0, 4)
+	for _, wording := range []string{
+		`queue "default" has too little free capacity: % bytes can never fit: %`,
+		`queue "full" is full: %`,
+		`queue "draining" is being drained: %`,
+		`quota "team" has % of at most %`,
+	} {
+		if len(column(s.db, "SELECT error FROM rowlock_outbox WHERE error LIKE '"+wording+"'")) != 1 {
+			s.Fatalf("none of the errors %q is like %q", column(s.db, "SELECT error FROM rowlock_outbox"), wording)
+		}
+	}
 	s.pass(3 * time.Second)
 	drain(s.T, s.newRelay(), 0, 4) // each is due without a backoff
 	s.pass(-time.Hour)
