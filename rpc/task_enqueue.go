@@ -38,11 +38,11 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	}
 	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
-		return nil, err
+		return nil, node.NeverRefused(ctx, err)
 	}
 	for _, part := range replayed {
 		if err := s.enqueueRemainder(ctx, part); err != nil {
-			return nil, err
+			return nil, node.NeverRefused(ctx, err)
 		}
 	}
 	hideHolders(permit.From(ctx), req.GetTasks(), reply)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -187,6 +188,53 @@ func TestEnqueueResolvesParents(t *testing.T) {
 		}
 		if n := m.count("q"); n != 4 {
 			t.Errorf("%d tasks, want 4", n)
+		}
+	})
+}
+
+// refusingNode refuses all proposals after the first few.
+type refusingNode struct {
+	node.Node
+	accepts int
+	refusal error
+}
+
+func (n *refusingNode) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
+	if n.accepts == 0 {
+		done(nil, n.refusal)
+		return
+	}
+	n.accepts--
+	n.Node.SubmitSeen(timeline, cs, urgent, done)
+}
+
+// A part with a finished parent is proposed a second time, after the other parts. Clients resend a request with one of these refusals
+// under a new identity.
+func TestPartlyAppliedEnqueueIsNotRefused(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		parents := m.enqueue(some(1, "parents")...)
+		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: parents}))
+		for reason, refusal := range map[string]error{
+			"denied":           fault.New(codes.PermissionDenied, "denied", "the parent has moved"),
+			"invalid":          task.Invalid,
+			"unknown_producer": task.UnknownProducer,
+			"restored":         task.ErrRestored,
+		} {
+			child := &pb.NewTask{Queue: reason, Dependencies: []*pb.Dependency{{TaskId: parents[0], When: pb.Dependency_any}}}
+			req := &pb.EnqueueRequest{ProducerId: m.producer(), Sequence: 1}
+			for earlierParts, want := range []string{reason, "unknown_outcome"} {
+				req.Tasks = append(some(earlierParts*message.PartTasks, reason), child)
+				refusing := &refusingNode{Node: m.node, accepts: earlierParts + 1, refusal: refusal}
+				tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: refusing}
+				_, err := tasks.Enqueue(node.BeginCall(m.ctx(), m.node.Timeline()), req)
+				if got := fault.Reason(fault.Status(err)); got != want {
+					t.Errorf("%s after %d parts: got the reason %q, want %s", reason, earlierParts, got, want)
+				}
+			}
+			m.must(m.tasks.Enqueue(m.ctx(), req))
+			if got := m.count(reason); got != message.PartTasks+1 {
+				t.Errorf("%s: got %d tasks after the retry, want %d", reason, got, message.PartTasks+1)
+			}
 		}
 	})
 }

@@ -341,6 +341,16 @@ func OfService(c codes.Code) bool {
 	return false
 }
 
+// IsRefusal reports whether clients conclude from a non-nil error that nothing was applied under the request's ID or sequence.
+func IsRefusal(err error) bool {
+	s := Status(err)
+	switch s.Code() {
+	case codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.Internal:
+		return false
+	}
+	return Reason(s) != "unknown_outcome" && !errors.Is(err, ErrMixedUp)
+}
+
 // Log logs a failed request if its status indicates an internal error.
 func Log(log *slog.Logger, method string, err error, s *status.Status) {
 	if s.Code() == codes.Internal || s.Code() == codes.Unknown || s.Code() == codes.DataLoss {

@@ -41,6 +41,15 @@ func Whole(ctx context.Context, err error) error {
 	return err
 }
 
+// NeverRefused is like Whole, but for any refusal. It is for requests that clients send again under a new identity when they are refused:
+// in halves, or in another producer session.
+func NeverRefused(ctx context.Context, err error) error {
+	if c, ok := ctx.Value(callKey{}).(*call); ok && c.applied.Load() && fault.IsRefusal(err) {
+		return errPartlyApplied(err)
+	}
+	return err
+}
+
 // isRejection reports whether err means that the member did not accept a proposal.
 func isRejection(err error) bool {
 	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)

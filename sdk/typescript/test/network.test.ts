@@ -58,6 +58,7 @@ describe("a call", { timeout: 60_000 }, () => {
     for (const [code, ...answers] of [
       ["denied", refuse(401, "unauthenticated", 16)],
       ["unknown_outcome", lose, refuse(403, "denied", 7)],
+      ["unknown_outcome", refuse(503, "unknown_outcome", 14), refuse(403, "denied", 7)],
     ] as const) {
       const { url, seen } = await serve(...answers);
       const client = new Client({ addrs: url, logger: null });
