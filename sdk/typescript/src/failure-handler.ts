@@ -1,6 +1,6 @@
 import type { Failure } from "./info.js";
 import type { FailureTarget } from "./options.js";
-import { type AnyHandledTask, type AnyTaskType, type HandledTask, task } from "./task.js";
+import { type AnyTaskType, type HandledTask, task } from "./task.js";
 import { optionCheck } from "./unknown-options.js";
 import type { StandardSchema } from "./values/schema.js";
 import type { RunningTask } from "./worker/running.js";
@@ -52,15 +52,4 @@ export function failureHandler(kind: string, first: unknown, second?: unknown): 
   const { queue, payload } = config as FailureConfig<unknown, unknown>;
   const type = task(kind, { queue, payload }, handler as () => unknown);
   return Object.assign(type, { queue, handlesFailures: true });
-}
-
-/** Adds the failure handlers of these tasks that have no queue of their own, and so run in the tasks' queues. */
-export function withFailureHandlers(tasks: readonly AnyHandledTask[]): AnyHandledTask[] {
-  const all = [...tasks];
-  for (const t of tasks) {
-    const named = t?.options?.onFailure as Partial<AnyHandledTask> | undefined;
-    const isLocal = named?.handlesFailures && !named.options?.queue;
-    if (isLocal && !all.some((other) => other?.kind === named.kind)) all.push(named as AnyHandledTask);
-  }
-  return all;
 }

@@ -138,6 +138,42 @@ it("works in sandboxes", { timeout: 120_000 }, async (t) => {
   assert.deepEqual(await real.result(id), [5, "declined"]);
 });
 
+it("chooses among handlers of one kind by the failed task", { timeout: 120_000 }, async () => {
+  const kind = refundFailed.kind;
+  const failing = (name: string, onFailure: { kind: string }) =>
+    task(name, { queue: "alike", onFailure }, (_: Date) => {
+      throw new Permanent("declined");
+    });
+  const sales = failureHandler(kind, () => "sales");
+  const invoices = failureHandler(kind, { payload: z.date().transform(Number) }, (time) => time);
+  const quotes = failureHandler(kind, { queue: "alike" }, () => "quotes");
+  const refunds = sandboxed(refundFailed, new URL("failure-handlers-handler.js", import.meta.url));
+  const tasks = [
+    failing("sale", sales),
+    failing("invoice", invoices),
+    failing("quote", quotes),
+    failing("refund", refunds),
+    failing("other", { kind }),
+  ];
+  async function results(client: Client, run: () => Promise<unknown>): Promise<unknown[]> {
+    const receipts = [];
+    for (const type of tasks) receipts.push(await client.enqueue(type, day));
+    await run();
+    const done = await listed(client, "alike", "completed");
+    return receipts.map(({ id }) => done.find((t) => t.failure?.taskId === id)?.result);
+  }
+
+  const memory = new TestClient();
+  const config = { maxTasks: 2 * tasks.length, stopOn: [] };
+  for (const { served, want } of [
+    { served: tasks, want: ["sales", 5, "quotes", [5, "declined"], "sales"] },
+    { served: [...tasks, invoices], want: [5, 5, 5, 5, 5] },
+  ]) {
+    assert.deepEqual(await results(real, () => real.work(served, config)), want);
+    assert.deepEqual(await results(memory, () => memory.run(served)), want);
+  }
+});
+
 it("gives a handler's task to no worker for all kinds", async () => {
   const client = new TestClient();
   const any = task("", (_: unknown) => {

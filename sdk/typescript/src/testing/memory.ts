@@ -5,7 +5,6 @@ import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";
 import { errorOf, RowlockError } from "../errors.js";
-import { withFailureHandlers } from "../failure-handler.js";
 import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
 import { exponentialDelay } from "../options.js";
@@ -17,6 +16,7 @@ import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { validate } from "../validation.js";
 import { attempt, type Settled, type WorkerMiddleware, warnOfMissedSteps } from "../worker/attempt.js";
+import { Handlers } from "../worker/handlers.js";
 import { isUnexpected, type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
@@ -880,9 +880,8 @@ export class Memory implements Caller {
     until?: Stored,
   ): Promise<string[]> {
     const { codec } = encoding;
-    const all = withFailureHandlers(types);
-    const type = ({ kind, failure }: Stored): AnyHandledTask | undefined =>
-      all.find((t) => t.kind === kind) ?? all.find((t) => t.kind === "" && !failure);
+    const handlers = new Handlers(types);
+    const type = (t: Stored): AnyHandledTask | undefined => handlers.choose(t.kind, t.failure);
     const ran: string[] = [];
     const errors = new HandlerErrors();
     const hasHandler = (t: Stored): boolean => type(t) !== undefined;

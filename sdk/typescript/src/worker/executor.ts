@@ -14,6 +14,7 @@ import { truncate } from "../values/text.js";
 import { attempt, type Settled, warnOfMissedSteps } from "./attempt.js";
 import type { WorkerConfig } from "./config.js";
 import { withErrorType } from "./error-type.js";
+import type { Handlers } from "./handlers.js";
 import type { Lease } from "./lease.js";
 import { type Failure, failed, isUnexpected, traceOf, waitForKey } from "./outcome.js";
 import { aside, type RunningTask, runningTask, type StepStream, type Surroundings, type TaskLog } from "./running.js";
@@ -33,11 +34,7 @@ export interface ExecutorListener {
 
 /** Runs one attempt: it decodes the task, calls the middleware and the handler, and logs a failure. */
 export class Executor {
-  readonly #types = new Map<string, AnyHandledTask>();
-  /** By kind. */
-  readonly #pools = new Map<string, SandboxPool>();
-  /** The kinds that have a result schema. */
-  readonly #withSchema = new Set<string>();
+  readonly #pools = new Map<AnyHandledTask, SandboxPool>();
   /** The types whose results have been reported as lossy. */
   readonly #lossy = new Set<AnyHandledTask>();
   readonly #journals: JournalAccess;
@@ -45,7 +42,7 @@ export class Executor {
 
   constructor(
     private readonly client: Client,
-    tasks: readonly AnyHandledTask[],
+    private readonly handlers: Handlers,
     private readonly config: WorkerConfig,
     private readonly listener: ExecutorListener,
   ) {
@@ -57,13 +54,9 @@ export class Executor {
       refusePlain: config.refusePlain === true,
     };
     this.#streams = new StreamSender(client);
-    for (const type of tasks) {
-      if (type.result) this.#withSchema.add(type.kind);
+    for (const type of handlers.all) {
       const sandbox = sandboxOf(type);
-      const pool = sandbox && new SandboxPool(sandbox, config.captureConsole === true);
-      if (pool) this.#pools.set(type.kind, pool);
-      // The sandbox validates the result.
-      this.#types.set(type.kind, pool ? { ...type, result: undefined, handler: (_, t) => pool.run(t) } : type);
+      if (sandbox) this.#pools.set(type, new SandboxPool(sandbox, config.captureConsole === true));
     }
   }
 
@@ -83,7 +76,7 @@ export class Executor {
     const { given } = lease;
     given.stepAsRun = this.config.stepAsRun;
     given.throwSuspended = this.config.throwSuspended;
-    const type = this.#types.get(given.kind) ?? this.#types.get("");
+    const type = this.handlers.choose(given.kind, given.related?.failure);
     const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals, this.#streams);
     try {
       if (!type) throw new Error(`this worker has no handler for kind ${JSON.stringify(given.kind)}`);
@@ -92,9 +85,12 @@ export class Executor {
     } catch (e) {
       return this.#logged(lease, surroundings, await undecodable(e, lease, surroundings));
     }
-    if (this.#pools.has(type.kind)) lease.cleanupTime = CLEANUP_TIME;
+    const pool = this.#pools.get(type);
+    if (pool) lease.cleanupTime = CLEANUP_TIME;
     this.listener.active(lease.task);
-    const outcome = await attempt(this.client.codec, type, lease.task, this.config.middleware);
+    // The sandbox validates the result.
+    const local: AnyHandledTask = pool ? { ...type, result: undefined, handler: (_, t) => pool.run(t) } : type;
+    const outcome = await attempt(this.client.codec, local, lease.task, this.config.middleware);
     warnOfMissedSteps(lease.task, outcome);
     const hasEnded =
       outcome.kind === "failed" ? outcome.permanent || lease.isLastAttempt : outcome.kind === "completed";
@@ -109,7 +105,7 @@ export class Executor {
     let problem: string;
     try {
       const { hints, change } = encodePayload(result, "the result");
-      if (!change && (!hints || this.#withSchema.has(type.kind))) return;
+      if (!change && (!hints || type.result)) return;
       if (types.isUint8Array(result) && contentOf(result) === result) return;
       problem =
         change?.message ??

@@ -3,12 +3,12 @@ import type { Client } from "../client.js";
 import { clearInterval, clearTimeout, performance, setInterval, setTimeout } from "../clock.js";
 import { sleep } from "../duration.js";
 import { RowlockError } from "../errors.js";
-import { withFailureHandlers } from "../failure-handler.js";
 import { onAbort } from "../signals.js";
 import type { AnyHandledTask } from "../task.js";
 import { type Settings, settingsOf, type WorkerConfig } from "./config.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Executor } from "./executor.js";
+import { Handlers } from "./handlers.js";
 import { serveHealth } from "./health.js";
 import type { Lease } from "./lease.js";
 import { LeaseBoard } from "./lease-board.js";
@@ -114,9 +114,9 @@ export class Worker extends EventEmitter<WorkerEvents> {
     private readonly config: WorkerConfig = {},
   ) {
     super();
-    const list = withFailureHandlers(Array.isArray(tasks) ? tasks : [tasks]);
-    this.#settings = settingsOf(config, list, client.link.logger);
-    this.#executor = new Executor(client, list, config, {
+    const handlers = new Handlers(Array.isArray(tasks) ? tasks : [tasks]);
+    this.#settings = settingsOf(config, handlers.served, client.link.logger);
+    this.#executor = new Executor(client, handlers, config, {
       active: (task) => this.#notify("active", task),
       progress: (task, percent, message) => this.#notify("progress", task, percent, message),
       unexpected: (task, error) => this.#unexpected(task, error),
