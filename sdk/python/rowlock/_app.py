@@ -33,7 +33,7 @@ def load(options: argparse.Namespace) -> Worker:
         worker = Worker(dict.fromkeys(task for tasks in found if isinstance(tasks, list) for task in tasks))
         if any(":" not in target for target in options.targets):
             hosting(worker).modules_from = "the command"
-    defaults = Worker(worker.handlers.values())
+    defaults = Worker(hosting(worker).listed())
     limits = worker.max_running
     for name, value in options.fallback_settings.items():
         if getattr(worker, name) == getattr(defaults, name):

@@ -1,4 +1,4 @@
-"""The exceptions of handlers under a test server, which would otherwise only lead to a retry."""
+"""The exceptions of handlers in tests, which would otherwise only lead to a retry or a failure task."""
 
 from __future__ import annotations
 

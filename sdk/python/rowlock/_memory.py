@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import unquote
 from zoneinfo import ZoneInfo
 
-from rowlock import errors, records, tasks
+from rowlock import _handlers, errors, records, tasks
 from rowlock._attempt import Attempt
 from rowlock._control import control
 from rowlock._http import Line, Query
@@ -51,6 +51,12 @@ def handler_of(kind: str) -> Task[..., Any, Any]:
         return tasks.defined[kind]
     except KeyError:
         raise LookupError(f"no task of kind {kind!r} is defined: is its module imported?") from None
+
+
+def _handler_for(running: RunningTask) -> Task[..., Any, Any]:
+    """Choose as a worker would. A failure handler that no task names, such as a test's replacement, counts as listed."""
+    implied = [_handlers.named_by(t) for t in list(tasks.defined.values())] if running.failure else []
+    return _handlers.choose(running, tasks.defined, implied) or handler_of(running.kind)
 
 
 @dataclass
@@ -273,7 +279,7 @@ class Cluster:
         running.parents = self._parents(t)
         control(running).note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
         aware = self._journals.of(t.id).cancel_requested
-        end = self._attempt(t, self._handlers.get(running.kind) or handler_of(running.kind), running)
+        end = self._attempt(t, self._handlers.get(running.kind) or _handler_for(running), running)
         if t.state != "running":  # it is suspended, or its handler has cancelled it
             return
         self._note_progress(t)

@@ -48,7 +48,7 @@ THREAD_EXIT_TIMEOUT = 5.0  # seconds for threads to close their database connect
 class Application:
     """The part of a worker's settings that is the application's code."""
 
-    handlers: Mapping[str, Task[..., Any, Any]]
+    handler_for: Callable[[RunningTask], Task[..., Any, Any] | None]
     client: Client
     middleware: Sequence[Middleware]
     on_start: Sequence[Hook]
@@ -64,6 +64,8 @@ class Application:
 class Hosting:
     """What the worker commands can ask of a `Worker`, and tell it."""
 
+    listed: Callable[[], Sequence[Task[..., Any, Any]]]
+    """Its tasks, without the failure handlers that they imply."""
     queues: Callable[[], Mapping[str, int]]
     settings: Callable[[], Settings]
     announce: Callable[[str], None]
@@ -193,7 +195,7 @@ class Runner:
         """Start the accepted attempts."""
         new, self._new = self._new, []
         for attempt in new:
-            task = self._app.handlers.get(attempt.running.kind)
+            task = self._app.handler_for(attempt.running)
             if task is not None and task.is_async:
                 self._async.submit(self._run_async(task, attempt))
             else:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import copy
 import inspect
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NoReturn, overload
 
 from rowlock._values import hints
 from rowlock._values.signature import Signature
 from rowlock.errors import InvalidError, Permanent
+from rowlock.records import Failure
 from rowlock.running import current_task
-from rowlock.tasks import RetryOn, Task, define
+from rowlock.tasks import RetryOn, Task, define, defined
 
 __all__ = ["FailureFunction", "failure_handler"]
 
@@ -36,6 +38,7 @@ class FailureFunction(Task[..., Any, Any]):
             raise InvalidError(f"the first parameter of the failure handler {self.kind} must be named: it receives the Failure")
         self._parameter, self._reads_payload = own[0].name, len(own) > 1
         self._signature = Signature(fn, self.kind, (*skipped, self._parameter), ignores_unknown=True)
+        self._failed: Task[..., Any, Any] | None = None
 
     def new(self, *args: Any, **kwargs: Any) -> NoReturn:
         """Raise InvalidError."""
@@ -45,8 +48,16 @@ class FailureFunction(Task[..., Any, Any]):
         """Return the running task's `Failure`, and those of the dead letter's arguments that the function takes."""
         if (failure := current_task().failure) is None:
             raise Permanent(f"{self.kind} is a failure handler, but this task reports no failure")
-        decoded = super().arguments(payload).kwargs if self._reads_payload else {}
+        decoded = self._signature.decode(payload, self._sender(failure)).kwargs if self._reads_payload else {}
         return _BY_NAME.bind(**decoded | {self._parameter: failure})
+
+    def _sender(self, failure: Failure) -> Signature | None:
+        """Return the signature of the failed task, if this process knows it."""
+        kind = failure.kind or current_task().kind  # `testing.run` runs the failed task's own call
+        failed = self._failed or defined.get(kind)
+        if failed is None or isinstance(failed, FailureFunction):
+            return None
+        return failed._signature  # noqa: SLF001
 
 
 @overload
@@ -78,7 +89,8 @@ def failure_handler(fn: Any = None, /, **settings: Any) -> Any:
     return make if fn is None else make(fn)
 
 
-def named_by(tasks: Iterable[Task[..., Any, Any]]) -> list[FailureFunction]:
-    """Return the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do."""
-    named = (t.default_options.get("on_failure") for t in tasks)
-    return [handler for handler in named if isinstance(handler, FailureFunction) and not handler.queue]
+def for_failures_of(failed: Task[..., Any, Any], handler: FailureFunction) -> FailureFunction:
+    """Return a copy of a handler that reads the payloads of a worker's own task, whatever else is defined with that kind."""
+    bound = copy.copy(handler)
+    bound._failed = failed  # noqa: SLF001
+    return bound

@@ -31,7 +31,7 @@ def rowlock_tasks() -> Iterator[rowlock.testing.Memory]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Collect the tracebacks of all test servers. They are not warnings, which `-W error` would turn into failures."""
+    """Collect the tracebacks of handlers in all tests. They are not warnings, which `-W error` would turn into failures."""
     _handler_errors.printers.append(_tracebacks.append)
     config.add_cleanup(_handler_errors.printers.pop)
 
@@ -58,4 +58,4 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
     if found := [f"{r.nodeid}: {text}" for r in reports for name, text in getattr(r, "sections", ()) if _SECTION in name]:
         terminalreporter.section(_SECTION, yellow=True)
         terminalreporter.line("\n".join(found))
-        terminalreporter.line("To make such a test fail, pass raise_errors=True to work() or run().")
+        terminalreporter.line("To make such a test fail, pass raise_errors=True to a server's work() or run(), or check the task.")

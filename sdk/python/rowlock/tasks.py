@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 defined: dict[str, Task[..., Any, Any]] = {}
-"""All tasks by kind, for `rowlock.testing`. The last definition of a kind wins. Workers get an explicit list instead."""
+"""All tasks by kind, for `rowlock.testing`. The last definition of a kind wins. Workers run an explicit list instead."""
 
 P = ParamSpec("P")
 C = TypeVar("C")

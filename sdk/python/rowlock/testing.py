@@ -18,6 +18,7 @@ from typing import Any
 
 from rowlock import _test_client, errors
 from rowlock._control import control
+from rowlock._handler_errors import HandlerErrors
 from rowlock._memory import ENDED as ENDED
 from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
 from rowlock._validation import validate
@@ -84,9 +85,12 @@ def memory(*, allow_failures: bool = False, step_as_run: bool = False, middlewar
     Inside the block of a test server or of another `memory`, it only installs a new default client.
 
     If a handler raised an exception on its last attempt and the test never checked the outcome of that task, leaving the block
-    raises `AssertionError`. `allow_failures` disables this check. `step_as_run` and `middleware` are the settings of `Worker`.
+    raises `AssertionError`. If the task has a failure handler, the exception is printed instead. `allow_failures` disables both.
+    `step_as_run` and `middleware` are the settings of `Worker`.
     """
     m = Memory(step_as_run=step_as_run, middleware=middleware)
+    if not allow_failures:
+        m._handled_errors = HandlerErrors(raises=False)  # noqa: SLF001
     with ExitStack() as undo:
         if _test_client.in_block():
             undo.callback(use_client, use_client(m.client))
@@ -126,6 +130,13 @@ class Memory(Cluster):
 
     A test that gets it from a fixture can set `middleware`.
     """
+
+    _handled_errors: HandlerErrors | None = None
+
+    def _report_failure(self, t: Stored, error: str) -> None:
+        if self._handled_errors and t.running and t.unchecked is not None:
+            self._handled_errors.add(t.running, t.unchecked)
+        super()._report_failure(t, error)
 
     def enqueued(self, task: Task[..., Any, Any] | str | None = None) -> list[TaskInfo]:
         """Return the enqueued tasks in order, optionally only those of one task or kind."""

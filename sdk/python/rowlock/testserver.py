@@ -204,7 +204,7 @@ def _copy(worker: Worker, errors: HandlerErrors, **changes: Any) -> Worker:
     """Return a worker with the same settings that has not run yet."""
     settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
     new = copy.copy(worker)
-    Worker.__init__(new, worker.handlers.values(), **settings | changes)
+    Worker.__init__(new, hosting(worker).listed(), **settings | changes)
     hosting(new).in_test, hosting(new).on_failure = True, errors.add
     return new
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, closing
 from typing import Any
 
-from rowlock import _kinds, errors
+from rowlock import _handlers, _kinds, errors
 from rowlock._dispatcher import CLEANUP_WAIT, Dispatcher, Settings
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._in_process import InProcessExecutor
@@ -19,16 +19,14 @@ from rowlock._runner import Application, Hook, Hosting
 from rowlock._signals import StopSignals
 from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
-from rowlock.failure_handlers import FailureFunction, named_by
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware
+from rowlock.running import RunningTask
 from rowlock.tasks import Task, defined
 
 __all__ = ["Worker", "context_of"]
 
 log = logging.getLogger("rowlock.worker")
-
-MAX_KINDS = 100  # that a session can name; a worker with more leases every kind and snoozes the unknown ones
 
 
 class Worker:
@@ -89,7 +87,9 @@ class Worker:
         - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
         - `step_as_run`: treat every call of the deprecated `steps.step` as one of `steps.run`.
         """
-        self.handlers = _handlers(tasks)
+        listed = _handlers.by_kind(tasks)
+        self._implied = _handlers.implied_by(listed)
+        self.handlers = listed | self._implied
         if not self.handlers:
             raise errors.InvalidError("a worker needs at least one task: a function with @task")
         if queues is not None and not isinstance(queues, Mapping):
@@ -122,7 +122,7 @@ class Worker:
         """Whether an operator drained it. Restarting it immediately would undo the drain."""
         self._stop = threading.Event()
         self._executor: InProcessExecutor | None = None
-        self._hosting = Hosting(self._weights, self._settings, self._announce, self._stop)
+        self._hosting = Hosting(self._listed, self._weights, self._settings, self._announce, self._stop)
         self._settings()
 
     @property
@@ -137,7 +137,7 @@ class Worker:
     def run(self) -> None:
         """Run tasks until the worker is stopped and the servers have the outcomes."""
         app = Application(
-            self.handlers, self.client or default_client(), self.middleware, self.on_start, self.on_stop,
+            self._handler_for, self.client or default_client(), self.middleware, self.on_start, self.on_stop,
             self.refuse_plain, self.send_output, self.step_as_run, not self._hosting.in_test, self._hosting.on_failure,
         )  # fmt: skip
         if self._hosting.serve is not None:
@@ -160,6 +160,12 @@ class Worker:
         if self.forward_signals:
             signals.pass_on()
 
+    def _listed(self) -> list[Task[..., Any, Any]]:
+        return [t for kind, t in self.handlers.items() if t is not self._implied.get(kind)]
+
+    def _handler_for(self, running: RunningTask) -> Task[..., Any, Any] | None:
+        return _handlers.choose(running, self.handlers, self._implied.values())
+
     def _announce(self, suffix: str = "") -> None:
         listed_in = self._hosting.modules_from
         if listed_in and (others := {_kinds.path_of(t.fn) for kind, t in defined.items() if kind not in self.handlers}):
@@ -171,8 +177,7 @@ class Worker:
     def _weights(self) -> dict[str, int]:
         if self.queues is not None:
             return self.queues
-        placed = [t for t in self.handlers.values() if not isinstance(t, FailureFunction) or t.queue] or self.handlers.values()
-        return dict.fromkeys(sorted({t.default_options.get("queue", "default") for t in placed}), 1)
+        return dict.fromkeys(sorted(_handlers.queues_of(self.handlers.values())), 1)
 
     def _settings(self) -> Settings:
         weights = self._weights()
@@ -183,12 +188,10 @@ class Worker:
         for setting in ("stop_timeout", "cleanup_timeout", "max_stuck", "max_tasks"):
             if not (getattr(self, setting) or 0) >= 0:
                 raise errors.InvalidError(f"{setting} must be 0 or more, not {getattr(self, setting)}")
-        if len(self.handlers) > MAX_KINDS and any(isinstance(t, FailureFunction) for t in self.handlers.values()):
-            raise errors.InvalidError(f"a worker with a failure handler may have at most {MAX_KINDS} kinds: split it in two")
         info = {
             "worker_id": self.name,
             "queues": [{"queue": q, "weight": w, "max_running": self.max_running.get(q, 0)} for q, w in weights.items()],
-            "kinds": sorted(self.handlers) if len(self.handlers) <= MAX_KINDS else [],
+            "kinds": _handlers.session_kinds(self.handlers),
             "pool": self.pool,
             "labels": self.labels,
         }
@@ -199,17 +202,6 @@ class Worker:
             info, self.concurrency, self.grace_period, self.stop_timeout, cleanup, self.until_empty, self.max_tasks, self.prefetch,
             plain_names,
         )  # fmt: skip
-
-
-def _handlers(tasks: Iterable[Task[..., Any, Any]]) -> dict[str, Task[..., Any, Any]]:
-    """Return the handler of each kind and alias, including the failure handlers that share the tasks' queues."""
-    found: dict[str, Task[..., Any, Any]] = {}
-    for t in tasks:
-        for kind in (t.kind, *t.aliases):
-            if (other := found.setdefault(kind, t)).fn is not t.fn:
-                both = f"{_kinds.path_of(other.fn)} and {_kinds.path_of(t.fn)}"
-                raise errors.InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kinds.ADVICE}")
-    return found | {kind: t for t in named_by(found.values()) for kind in (t.kind, *t.aliases) if kind not in found}
 
 
 def default_name() -> str:

@@ -26,6 +26,19 @@ from tests.server import Server
 PROJECT = Path(__file__).with_name("project")
 MANAGE = [sys.executable, str(PROJECT / "manage.py")]
 
+WITH_FAILURE_HANDLERS = """
+import rowlock
+from django.conf import settings
+
+settings.configure(ROWLOCK_IMPORTS=["__main__"])
+local = rowlock.failure_handler(kind="local")(lambda failure: None)
+elsewhere = rowlock.failure_handler(kind="elsewhere", queue="ops")(lambda failure: None)
+charge = rowlock.task(kind="charge", queue="billing", on_failure=local)(lambda: None)
+
+from rowlock.django.app import worker
+print(*worker.queues)
+"""
+
 
 def setUpModule():
     server, directory = Server(), tempfile.TemporaryDirectory()
@@ -56,6 +69,9 @@ class Commands(unittest.TestCase):
         self.assertEqual(
             rowlock.default_client().enqueue("confirm", {"order": new_order("ada")}, queue="orders").result(60), "confirmed to ada"
         )
+
+    def test_a_failure_handler_adds_only_its_own_queue(self):
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", WITH_FAILURE_HANDLERS], text=True), "billing ops\n")
 
     def test_the_help_lists_the_options_of_the_worker_and_of_django(self):
         text = subprocess.check_output([*MANAGE, "rowlock_worker", "--help"], text=True)

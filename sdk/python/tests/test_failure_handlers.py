@@ -15,17 +15,20 @@ from pathlib import Path
 from rowlock import (
     Client,
     Failure,
+    FailureFunction,
     FailureHandler,
     InvalidError,
     NewBatch,
     NewTask,
     Permanent,
+    Task,
     Worker,
     current_task,
     failure_handler,
     steps,
     task,
     testing,
+    testserver,
 )
 from rowlock.keyring import Keyring
 from tests.conformance import LONGEST, eventually
@@ -141,7 +144,7 @@ class FailureHandlers(unittest.TestCase):
         eventually("it fails", lambda: [t.state for t in client.list(queue="other")] == ["dead_letter"])
 
     def test_in_memory(self) -> None:
-        with testing.memory() as memory:  # a failure with a handler does not fail the test
+        with testing.memory(allow_failures=True) as memory:
             memory.client.codec = keyring(self)
             expected = self.enqueue_cases(memory.client)
             memory.advance(1)
@@ -200,7 +203,7 @@ class FailureHandlers(unittest.TestCase):
             raise LookupError("no such user")
 
         self.assertEqual(set(Worker([find])._settings().info["kinds"]), {"find", "new_name", "old_name"})
-        with testing.memory() as memory:
+        with testing.memory(allow_failures=True) as memory:
             find.options(on_failure="old_name").enqueue()
             memory.run()
         self.assertEqual(got, ["LookupError: no such user"])
@@ -215,8 +218,73 @@ class FailureHandlers(unittest.TestCase):
         ]:
             info = Worker(tasks)._settings().info
             self.assertEqual((set(info["kinds"]), {q["queue"] for q in info["queues"]}), (kinds, queues))
-        many = [task(kind=f"kind{i}")(lambda: None) for i in range(100)]
-        self.assertRaisesRegex(InvalidError, "at most 100 kinds", Worker, [charge, *many])
+
+    def test_a_worker_with_a_handler_has_up_to_1000_kinds(self) -> None:
+        many = [Task(lambda: None, f"{i:0128}") for i in range(999)]
+        self.assertEqual(len(Worker(many[:100])._settings().info["kinds"]), 100)
+        self.assertEqual(Worker(many[:101])._settings().info["kinds"], [])
+        self.assertRaisesRegex(InvalidError, "at most 1,000 kinds", Worker, [charge, *many])
+        with testserver.Server() as server:
+            charge.enqueue("failed", DAY)
+            server.run(Worker([charge, *many[1:]]))
+        self.assertEqual([case for case, *_ in handled], ["failed"])
+
+    def test_the_failed_task_chooses_among_handlers_of_one_kind(self) -> None:
+        marked: list[str] = []
+
+        def marker(table: str, queue: str = "") -> FailureFunction:
+            @failure_handler(kind="mark_failed", aliases="marked", queue=queue)
+            def mark(failure: Failure) -> None:
+                marked.append(f"{failure.kind} in {table}")
+
+            return mark
+
+        def check(run: Callable[[], object], *tables: str) -> None:
+            marked.clear()
+            refund.enqueue()
+            sale.enqueue()
+            sale.options(on_failure="marked").enqueue()
+            invoice.enqueue()
+            other.options(on_failure="mark_failed").enqueue()
+            run()
+            kinds = ("refund", "sale", "sale", "invoice", "other")
+            self.assertCountEqual(marked, [f"{kind} in {table}" for kind, table in zip(kinds, tables, strict=True)])
+
+        def fail() -> None:
+            raise Permanent("declined")
+
+        refund = task(kind="refund", on_failure=marker("refunds", queue="default"))(fail)
+        sale = task(kind="sale", on_failure=marker("sales"))(fail)
+        invoice = task(kind="invoice", on_failure=marker("invoices"))(fail)
+        other = task(kind="other")(fail)
+        own = ("refunds", "sales", "sales", "invoices", "invoices")
+        with testing.memory() as memory:
+            check(memory.run, *own)
+            listed = marker("all")
+            check(memory.run, *["all"] * 5)
+        with testserver.Server() as server:
+            check(lambda: server.run(refund, sale, invoice, other), *own)
+            check(lambda: server.run(refund, sale, invoice, other, listed), *["all"] * 5)
+
+    def test_a_worker_locates_arguments_by_its_own_task_or_an_imported_one(self) -> None:
+        got: list[Card | None] = []
+
+        @failure_handler(queue="ops")
+        def card_failed(failure: Failure, user: int = 0, card: Card | None = None) -> None:
+            got.append(card)
+
+        @task(on_failure=card_failed)
+        def verify(card: Card) -> None:
+            raise Permanent("declined")
+
+        with testserver.Server() as server:
+            verify.enqueue(Card(DAY))
+            server.run(verify)
+            server.run(card_failed)
+            task(kind="verify")(lambda: None)
+            verify.enqueue(Card(DAY))
+            server.run(verify, card_failed)
+        self.assertEqual(got, [Card(DAY), Card(DAY)])
 
     def test_mistakes(self) -> None:
         self.assertRaisesRegex(InvalidError, "first parameter", failure_handler, lambda: None)

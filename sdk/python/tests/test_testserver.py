@@ -23,6 +23,24 @@ from tests.server import BINARY, free_address
 
 SDK = Path(__file__).parents[1]
 
+HANDLED = """
+import rowlock
+
+@rowlock.task(on_failure=rowlock.failure_handler(kind="told")(lambda failure: None))
+def crash(how):
+    raise rowlock.Permanent(how) if how == "deliberate" else KeyError(how)
+
+def test_shown(rowlock_tasks):
+    crash.enqueue("shown")
+    crash.enqueue("deliberate")
+    rowlock_tasks.run()
+
+def test_allowed():
+    with rowlock.testing.memory(allow_failures=True) as tasks:
+        crash.enqueue("allowed")
+        tasks.run()
+"""
+
 CRASHING = """
 import rowlock
 
@@ -111,6 +129,12 @@ class TestServer(unittest.TestCase):
         output = self.pytest()
         self.assertRegex(output, r"(?s)= errors in Rowlock handlers =+\ntest_crash.py::test_shown: .*in crash.*KeyError: 'shown'")
         self.assertRegex(output, r"(?s)KeyError: 'raised'.*FAILED test_crash.py::test_raised.*1 failed, 1 passed(?!.*error)")
+
+    def test_pytest_shows_the_crash_of_a_task_with_a_failure_handler(self):
+        (self.dir / "test_handled.py").write_text(HANDLED)
+        output = self.pytest()
+        self.assertRegex(output, r"(?s)test_handled.py::test_shown: .*in crash.*KeyError: 'shown'.*2 passed")
+        self.assertEqual(output.count("Traceback"), 1)
 
     def test_raise_errors(self):
         @task(backoff=["1d"])

@@ -37,6 +37,16 @@ def accepts(model: Type, value: Any) -> bool:
     return False
 
 
+def declares(model: Type, key: str) -> bool:
+    """Report whether a model in a type has a field with this key."""
+    return key in _declared_keys(model.hint)
+
+
+def share_a_model(a: Type, b: Type) -> bool:
+    """Report whether two types have a model in common."""
+    return any(is_record(member) and member in hints.members(b.hint) for member in hints.members(a.hint))
+
+
 def read_whole(payload: dict[str, Any], model: Type, preferred: Sequence[str]) -> tuple[Any] | None:
     """Read an entire payload as one value, provided that its type has a field for every key."""
     try:

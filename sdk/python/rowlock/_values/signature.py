@@ -185,14 +185,17 @@ class Signature:
         self._policy.warn("return", f"the result of {self._kind} does not match its annotation", difference)
         return data
 
-    def decode(self, payload: bytes) -> inspect.BoundArguments:
-        """Return the arguments in a payload. Raise Permanent if it is invalid, or else `UnknownArgument`."""
+    def decode(self, payload: bytes, sender: Signature | None = None) -> inspect.BoundArguments:
+        """Return the arguments in a payload. Raise Permanent if it is invalid, or else `UnknownArgument`.
+
+        `sender` is the function whose payload it is, if that is another one.
+        """
         try:
             value = json.loads(payload) if payload else {}
         except (ValueError, RecursionError) as e:
             raise Permanent(f"the payload of {self._kind} is not valid JSON: {e}") from None
         try:
-            received = self._read(value, self._resolve())
+            received = self._read_from(sender, value) if sender else self._read(value, self._resolve())
         except ValueError as e:
             raise Permanent(f"invalid payload for {self._kind}: {e}") from None
         arguments = {name: received.pop(name) for name in self._names if name in received}
@@ -236,6 +239,53 @@ class Signature:
             if not (name in value and layout.accepts(model, value[name])):
                 raise
         return self._read_named(value, resolved, members)  # a field has the name of a parameter
+
+    def _read_from(self, sender: Signature, payload: Any) -> dict[str, Any]:
+        """Read another function's payload. Its signature locates the arguments of the same names, and this one decodes them."""
+        resolved = self._resolve()
+        fields = dict(payload) if isinstance(payload, dict) else {}
+        members = fields.pop(MEMBERS) if _is_members(fields.get(MEMBERS)) else {}
+        value = fields if isinstance(payload, dict) else payload
+        sent = {sender._primary: value} if sender._is_one_argument(value) else fields
+        shared = [name for name in self._names if self._shares(name, sender, sent, fields)]
+        if not shared:
+            return self._read(payload, resolved)
+
+        primary = self._primary
+        takes_payload = primary in self._required and primary not in fields
+        if takes_payload and (resolved.types[primary].has_record or not isinstance(payload, dict)):
+            fields = {primary: value}  # as in `_read`
+        others = {name: item for name, item in fields.items() if name not in shared}
+        located = {name: sent[name] for name in shared if name in sent}
+        return self._read_named(others | located, resolved, members)
+
+    def _is_one_argument(self, value: Any) -> bool:
+        """Report whether a payload is the primary argument as a whole. Unlike `_read`, it needs no argument to be valid."""
+        name = self._primary
+        if not name or not isinstance(value, dict):
+            return bool(name)
+        resolved = self._resolve()
+        model = resolved.types[name]
+        if not model.has_record or not (value or self._required) or layout.is_by_name(name, value, model):
+            return False
+        fits_by_name = name in value and layout.accepts(model, value[name])
+        if resolved.whole:
+            return not fits_by_name or layout.accepts(model, value)
+        if name in value:
+            return not fits_by_name and layout.declares(model, name) and layout.accepts(model, value)
+        has_unknown = not self._extra and not value.keys() <= resolved.types.keys()
+        return name in self._required or (has_unknown and all(layout.declares(model, key) for key in value))
+
+    def _shares(self, name: str, sender: Signature, sent: dict[str, Any], fields: dict[str, Any]) -> bool:
+        """Report whether a parameter stands for the sender's argument of that name. `fields` is the top level of the payload."""
+        if name not in sent:  # without a required argument, the payload is not one of this sender
+            return name in sender._names and name not in sender._required and name not in fields
+        own = self._resolve().types[name]
+        if sent is fields:  # a model with a field of this name can stand for all the arguments
+            return not layout.declares(own, name) or layout.accepts(own, sent[name])
+        # If the sender's model has a field of this name, another annotation than that model can stand for the field.
+        is_same_model = layout.share_a_model(own, sender._resolve().types[name])
+        return name not in fields or is_same_model or not layout.accepts(own, fields[name])
 
     def _read_named(self, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
         types, arguments = resolved.types, {}

@@ -3,6 +3,7 @@
 import django
 from django.apps import apps
 
+from rowlock._handlers import queues_of
 from rowlock._runner import hosting
 from rowlock.django import autodiscover
 from rowlock.errors import InvalidError
@@ -22,7 +23,7 @@ def _make_worker() -> Worker:
         queues = {queue for b in task_backends.all() if isinstance(b, backend.RowlockBackend) for queue in b.queues}
     if not tasks:
         raise InvalidError("no tasks found: define them in the tasks.py of an installed app, or list modules in ROWLOCK_IMPORTS")
-    return Worker(tasks, queues=sorted(queues | {t.default_options.get("queue", "default") for t in tasks}))
+    return Worker(tasks, queues=sorted(queues | queues_of(tasks)))
 
 
 worker = _make_worker()
