@@ -60,6 +60,7 @@ const (
 	queueFootprint           = 2048
 	sessionFootprint         = 1024
 	servedFootprint          = 96 // per queue of a session
+	kindSetFootprint         = 40 // per kind in a session's kindSet
 	patternFootprint         = 256
 	labelFootprint           = 32
 )
@@ -144,6 +145,7 @@ func (s *session) footprint() int {
 	for _, kind := range s.kinds {
 		n += labelFootprint + len(kind)
 	}
+	n += len(s.kindSet) * kindSetFootprint
 	for _, l := range s.labels {
 		n += labelFootprint + len(l.Key) + len(l.Value)
 	}

@@ -222,8 +222,8 @@ func (m *Machine) bestClasses(s *session, q *queue, admitted risks, p uint8) (be
 			if st.nonEmpty[k]&(1<<p) == 0 || !admitted.has(k) {
 				continue
 			}
-			if len(s.kinds) == 0 {
-				consider(st.heaps[k][p][0])
+			if front := st.heaps[k][p][0]; m.takesClass(s, front) {
+				consider(front)
 				continue
 			}
 			for _, name := range s.kinds {
@@ -299,18 +299,6 @@ func (m *Machine) countReady(s *session, st *stage, k risk) (n uint64) {
 		}
 	}
 	return n
-}
-
-func (s *session) takes(kind string) bool {
-	if len(s.kinds) == 0 {
-		return true
-	}
-	for _, k := range s.kinds {
-		if k == kind {
-			return true
-		}
-	}
-	return false
 }
 
 // leased returns a copy of the task data that a worker needs.

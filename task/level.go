@@ -274,4 +274,6 @@ const (
 	levelFairTime uint32 = protocol.LevelFairTime
 	// levelBegunFirst introduces QueueSettings.BegunFirst; see begun_first.go.
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
+	// levelManyKinds: a session can name more than fewKinds kinds.
+	levelManyKinds = level11
 )

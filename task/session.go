@@ -14,7 +14,8 @@ type session struct {
 	worker   string
 	pool     string
 	queues   []servedQueue
-	kinds    []string // empty means all kinds
+	kinds    []string        // empty means all kinds
+	kindSet  map[string]bool // see indexKinds
 	labels   []Label
 	openedAt Time
 	silent   Time     // start of the worker's recorded silence, or 0
@@ -71,6 +72,7 @@ func (t *sessionTable) get(id uint64) (*session, bool) {
 }
 
 func (t *sessionTable) add(s *session) uint32 {
+	s.indexKinds()
 	if slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.maxRunning > 0 }) {
 		s.runs = map[uint32]uint32{}
 	}
@@ -151,6 +153,8 @@ func (*OpenSession) creates() creation { return creation{sessions: 1} }
 
 func (c *OpenSession) level() uint32 {
 	switch {
+	case len(c.Kinds) > fewKinds:
+		return levelManyKinds
 	case c.TTL != 0 || c.Local:
 		return LevelSessionTerms
 	case c.usesQueuePatterns():

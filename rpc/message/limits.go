@@ -40,7 +40,7 @@ const (
 	MaxProgressText  = 1 << 10
 	MaxName          = 128 // name of a worker, producer or pool
 	MaxSessionQueues = 100
-	MaxSessionKinds  = 100
+	MaxSessionKinds  = 1000
 	MaxQueueWeight   = 1000
 	MaxIDs           = 1000 // task IDs in one request
 	MaxPage          = 1000

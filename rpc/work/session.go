@@ -30,7 +30,7 @@ func openSession(ctx context.Context, info *pb.WorkerInfo) (*task.OpenSession, e
 			"use a pattern such as tenant-*")
 	case len(info.GetKinds()) > message.MaxSessionKinds:
 		return nil, fault.OverLimit("worker.kinds", len(info.GetKinds()), "kinds", message.MaxSessionKinds,
-			"omit the list to accept every kind")
+			"split the worker, or omit the list to accept every kind")
 	}
 	out := &task.OpenSession{Worker: info.GetWorkerId(), Pool: info.GetPool(), Kinds: info.GetKinds()}
 	seen := make(map[string]bool, len(info.GetQueues()))
@@ -64,6 +64,21 @@ func openSession(ctx context.Context, info *pb.WorkerInfo) (*task.OpenSession, e
 	return out, err
 }
 
+// checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. A proposal would fail too, but workers retry
+// that error. They should do so only while the level is unknown: before this member leads, and before a new cluster has raised it.
+func (s *Service) checkKindsLevel(kinds []string) error {
+	if !s.dispatch.isLeader() {
+		return nil
+	}
+	level := s.featureLevel()
+	need := task.LevelOf(&task.OpenSession{Kinds: kinds})
+	if level >= need || level == task.BaseLevel {
+		return nil
+	}
+	return fault.Invalid("worker.kinds has %d kinds, which requires feature level %d, but the cluster is at level %d: "+
+		"upgrade all servers, or split the worker", len(kinds), need, level)
+}
+
 // OpenSession opens a session for a worker that uses unary requests.
 func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
@@ -71,6 +86,9 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	}
 	open, err := openSession(ctx, req.GetWorker())
 	if err != nil {
+		return nil, err
+	}
+	if err := s.checkKindsLevel(open.Kinds); err != nil {
 		return nil, err
 	}
 	ttl := req.GetTtlSeconds()
