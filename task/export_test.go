@@ -116,6 +116,14 @@ func (m *Machine) Stored() []string {
 		*dirty = was
 	}
 	add(KindMeta, []byte{0}, m.appendMeta(nil))
+	m.index.between(0, 0, false, func(id ID, s slot) bool {
+		for _, e := range m.journalOf(m.tasks.at(s)).all() {
+			if e.has(entryExternal) { // only the key, because the value may not be in memory
+				add(KindJournalValue, JournalValueKey(id, e.origin()), []byte{})
+			}
+		}
+		return true
+	})
 	for i, q := range m.queues[1:] {
 		flagged(KindQueue, uint64(i+1), &q.dirty)
 	}
@@ -201,3 +209,22 @@ func Opcode(c Command) int { return int(c.opcode()) }
 func SlabSizes() [3]uintptr {
 	return [3]uintptr{unsafe.Sizeof(record{}), unsafe.Sizeof(extra{}), unsafe.Sizeof(shape{})}
 }
+
+// String lets tests compare the tasks that point to f by their printed form.
+func (f *FailedTask) String() string {
+	if f == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("%+v", *f)
+}
+
+// String lets tests compare the leases that point to p by their printed form.
+func (p *JournalPage) String() string {
+	if p == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("%+v", *p)
+}
+
+// DropEncodedJournal removes what ReadJournal reads.
+func (t *Task) DropEncodedJournal() { t.journal, t.steps = nil, nil }

@@ -85,11 +85,13 @@ func (m *model) revive(t *modelTask) {
 		t.MaxAttempts = 25
 	}
 	t.Failures, t.WorkerDeaths, t.Attempt, t.LostLeases = 0, 0, 0, 0
-	t.Reason, t.FinishedAt, t.DependsOn = task.NoReason, 0, nil
+	t.Reason, t.DependsOn = task.NoReason, nil
+	t.AttemptBaseline = 0
 	if t.OriginQueue != "" {
 		m.changeQueue(t, m.ensureQueue(t.OriginQueue))
 		t.OriginQueue = ""
 	}
+	t.FinishedAt = 0
 	key := modelKey{t.QueueNumber, t.UniqueKey}
 	if t.UniqueKey != "" {
 		h, taken := m.hold(key)

@@ -83,6 +83,12 @@ func (m *model) cancelBatch(id task.ID) task.Result {
 	return task.Result{Items: []task.Item{{ID: id, Other: n}}}
 }
 
+// addsToBatch reports whether a lease is that of a running member, which may add tasks to its closed batch.
+func (m *model) addsToBatch(by task.LeaseRef, b *modelBatch) bool {
+	t := m.live[by.ID]
+	return !b.Cancelled && slices.Contains(b.members, t) && t.State == task.Running && t.Token == by.Token
+}
+
 // join adds the existing task that a unique key returned to the requested batch, once.
 func (m *model) join(batch task.ID, resp task.Item) task.Item {
 	b, t := m.batches[batch], m.live[resp.ID]
@@ -303,6 +309,18 @@ func (r random) batch() task.ID {
 		return some(r, "batch", ids...)
 	}
 	return task.ID(r.number("batch", 0, int(r.m.lastID)+1))
+}
+
+// addedBy occasionally makes a running task add n to its own batch.
+func (r random) addedBy(n *task.NewTask) {
+	if r.m.level < task.LevelScheduleHealth || r.number("added by a member", 0, 3) < 3 {
+		return
+	}
+	id := r.id("adder", task.Running)
+	n.AddedBy = task.LeaseRef{ID: id, Token: r.token(id)}
+	if adder := r.m.live[id]; adder != nil && adder.Batch != 0 {
+		n.Batch = adder.Batch
+	}
 }
 
 func (r random) createBatch() task.Command {

@@ -32,7 +32,11 @@ func (m *model) flowOf(t *modelTask) modelDispatchKeys {
 	if m.level < dispatchLevel {
 		return modelDispatchKeys{}
 	}
-	return modelDispatchKeys{t.FairKey, t.SingletonKey, t.StickyKey, t.Require}
+	keys := modelDispatchKeys{t.FairKey, t.SingletonKey, t.StickyKey, t.Require}
+	if t.Failure != nil {
+		keys.require = append([]task.Label{namedKind}, t.Require...)
+	}
+	return keys
 }
 
 // enableFairKeys applies the dispatch keys of the pending tasks, oldest first.

@@ -79,7 +79,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	if n.Batch != 0 {
 		if b, ok := m.batches[n.Batch]; !ok {
 			return task.Item{Code: task.NoSuchBatch}
-		} else if b.ClosedAt != 0 {
+		} else if b.ClosedAt != 0 && !m.addsToBatch(n.AddedBy, b) {
 			return task.Item{Code: task.BatchClosed}
 		}
 	}
@@ -127,6 +127,9 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	m.live[t.ID] = t
 	if b, ok := m.batches[n.Batch]; ok {
 		b.members = append(b.members, t)
+		if adder := m.live[n.AddedBy.ID]; adder != nil && adder.Batch == b.ID && m.level >= task.LevelScheduleHealth {
+			t.Schedule, t.NominalTime = adder.Schedule, adder.NominalTime
+		}
 	}
 	q.Enqueued++
 	if never != 0 { // the next Tick cancels it
@@ -174,7 +177,7 @@ func (m *model) resolveUnique(holder task.ID, owned bool, mode task.UniqueMode, 
 		return task.Existing
 	case mode == task.UniqueDebounce:
 		return task.OK
-	case owned && m.live[holder].State == task.Running:
+	case owned && m.live[holder].inProgress():
 		return task.UniqueTaken
 	case owned && slices.Contains(waits, holder):
 		return task.DependencyFailed
@@ -194,6 +197,14 @@ func (m *model) newTask(q *modelQueue, n task.NewTask) *modelTask {
 		Timeout:         milliseconds(cmp.Or(n.Timeout, q.Settings.Timeout)),
 		EnqueuedAt:      m.now, UniqueKey: n.UniqueKey, FairKey: n.FairKey, Labels: n.Labels,
 		TraceContext: n.TraceContext, Backoff: n.Backoff, RetryOf: n.RetryOf, SingletonKey: n.SingletonKey, StickyKey: n.StickyKey, Require: n.Require, Batch: n.Batch,
+		OnFailure: n.OnFailure, SpawnedBy: n.SpawnedBy, Journal: task.JournalPage{Entries: n.Steps},
+	}
+	if n.Failure != nil {
+		t.Failure = new(*n.Failure)
+		t.Failure.WaitingForQueue = ""
+	}
+	if n.Inherits != nil {
+		t.KeyPrefix = n.Inherits.KeyPrefix
 	}
 	if t.UniqueKey != "" {
 		t.UniqueWindow = n.UniqueWindow

@@ -48,7 +48,7 @@ func (m *model) importOne(t task.ImportedTask, replace bool) task.Item {
 	switch {
 	case live && (!replace || old.State == task.Running):
 		return task.Item{ID: t.ID, Code: task.TaskExists, State: old.State}
-	case live && (m.hasChild(t.ID) || len(m.liveWhere(func(c *modelTask) bool { return c.waitsFor(t.ID) })) > 0):
+	case live && (m.hasChild(t.ID) || m.live[old.SpawnedBy] != nil || len(m.liveWhere(func(c *modelTask) bool { return c.waitsFor(t.ID) })) > 0):
 		return task.Item{ID: t.ID, Code: task.HasDependants, State: old.State}
 	case !live && t.Found.Finished():
 		return task.Item{ID: t.ID, Code: task.TaskExists, State: t.Found}
@@ -146,6 +146,9 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID) task.State 
 	if m.level >= task.LevelCorrected && l.Attempt > 0 {
 		l.ExpiresAt = 0
 	}
+	if len(t.Steps) > 0 {
+		l.AttemptBaseline = t.Attempt - min(t.Attempt, t.Failures+uint16(t.Deaths))
+	}
 	if n := len(t.Errors); n > 0 {
 		l.Worker = t.Errors[n-1].Worker
 	}
@@ -217,6 +220,7 @@ func (r random) imported() task.ImportedTask {
 		}),
 		Origin: some(r, "origin", "", "", "q", "never seen"),
 	}
+	r.past(&t.NewTask)
 	if r.number("a deleted one", 0, 2) == 0 {
 		t.ID = task.ID(r.number("deleted", 1, int(r.m.lastID)+2))
 	}

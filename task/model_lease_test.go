@@ -3,10 +3,9 @@ package task_test
 import (
 	"cmp"
 	"maps"
-	"regexp"
+	"path"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/rowlock/rowlock/task"
 )
@@ -106,11 +105,11 @@ func (m *model) served(s *modelSession, i int) []string {
 func (m *model) entry(s *modelSession, queue string) int {
 	found, length := -1, -1
 	for i, q := range s.Queues {
-		rule := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(q.Queue), `\*`, ".*") + "$")
+		matches, _ := path.Match(q.Queue, queue) // the only special character in these tests is *
 		switch {
 		case q.Queue == queue:
 			return i
-		case s.wild && rule.MatchString(queue) && len(q.Queue) > length:
+		case s.wild && matches && len(q.Queue) > length:
 			found, length = i, len(q.Queue)
 		}
 	}
@@ -379,6 +378,9 @@ func (m *model) waitsForSession(id uint64) bool {
 
 func satisfies(s *modelSession, require []task.Label) bool {
 	for _, l := range require {
+		if l == namedKind && len(s.Kinds) > 0 {
+			continue
+		}
 		if !slices.Contains(s.Labels, l) && l != (task.Label{Key: "pool", Value: s.Pool}) {
 			return false
 		}
@@ -408,6 +410,14 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 	if m.level >= 9 && t.Unreached.Since != 0 {
 		unreached = m.now - t.Unreached.Since
 	}
+	var journal *task.JournalPage
+	if len(t.Journal.Entries) > 0 {
+		journal = &t.Journal
+	}
+	t.MaxAttempts += t.AttemptBaseline
+	if m.level < task.LevelRun {
+		t.AttemptBaseline = 0
+	}
 	return task.Leased{
 		ID: t.ID, Token: t.Token, Queue: t.Queue, Kind: t.Kind, Payload: t.Payload, PayloadOnDisk: t.PayloadOnDisk,
 		Attempt: t.Attempt, MaxAttempts: t.MaxAttempts, Priority: t.Priority, WorkerDeaths: t.WorkerDeaths, Redelivered: again,
@@ -415,5 +425,6 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 		Parents: m.outcomes(t),
 		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff, UnreachedFor: unreached,
 		MaxWorkerDeaths: t.MaxWorkerDeaths, AttemptsLeft: left,
+		Failure: t.Failure, Journal: journal, KeyPrefix: t.KeyPrefix, AttemptBaseline: t.AttemptBaseline,
 	}
 }

@@ -60,10 +60,11 @@ func (g *group) apply(t reporter, term uint64, commands ...task.Command) []task.
 		if err := r.hydrateLeased(got); err != nil {
 			t.Fatalf("replica %d: %v", i, err)
 		}
+		r.readLeasedJournals(t, got)
 		same(t, fmt.Sprintf("replica %d: results of %s", i, show(commands)), got, want)
 		same(t, fmt.Sprintf("replica %d: effects of %s", i, show(commands)), effects, wantEffects)
 		if _, ticked := commands[len(commands)-1].(*task.Tick); ticked && !slices.ContainsFunc(g.model.schedules, g.model.startable) {
-			if at, ok := r.machine.NextTimer(); ok && at <= r.machine.Now() && len(g.model.cascades) == 0 {
+			if at, ok := r.machine.NextTimer(); ok && at <= r.machine.Now() && len(g.model.cascades) == 0 && !g.model.hasUnusedRoom() {
 				t.Fatalf("replica %d: a timer is due at %d, right after the Tick at %d", i, at, r.machine.Now())
 			}
 		}

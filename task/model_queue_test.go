@@ -12,7 +12,15 @@ import (
 )
 
 func (m *model) setQueue(c *task.SetQueue) task.Result {
+	expires := c.Settings.DeadLetterRetention != 0
+	if m.level < retentionLevel && (expires || c.Settings.KeepStepValues) {
+		return task.Result{Code: task.Invalid}
+	}
 	q := m.ensureQueue(c.Queue)
+	q.earlier = append(q.earlier, q.Settings)
+	if expires && m.inQueue(q, task.DeadLetter, all) > 0 {
+		m.planExpiry(m.now)
+	}
 	if c.Fields&task.FieldDeadLetterQueue != 0 && c.Settings.DeadLetterQueue != "" {
 		m.ensureQueue(c.Settings.DeadLetterQueue)
 	}
@@ -36,6 +44,9 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 		task.FieldMaxTasks:        func() { s.MaxTasks = n.MaxTasks },
 		task.FieldMaxBytes:        func() { s.MaxBytes = n.MaxBytes },
 		task.FieldDeadLetterQueue: func() { s.DeadLetterQueue = n.DeadLetterQueue },
+
+		task.FieldDeadLetterRetention: func() { s.DeadLetterRetention = n.DeadLetterRetention },
+		task.FieldKeepStepValues:      func() { s.KeepStepValues = n.KeepStepValues },
 	} {
 		if c.Fields&field != 0 {
 			set()
@@ -105,7 +116,7 @@ func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 
 // merges reports whether a debounced task changes the holder of its key, instead of taking the key from it.
 func (m *model) merges(holder *modelTask, n task.NewTask) bool {
-	return holder.State != task.Running && (holder.Kind == n.Kind || m.level < 6)
+	return !holder.inProgress() && (holder.Kind == n.Kind || m.level < 6)
 }
 
 // debounce gives a waiting task a new payload and labels, and postpones it.
@@ -149,7 +160,12 @@ func (m *model) followRetention(t reporter, q *modelQueue, first uint64) {
 		t.Fatalf("queue %s: history was dropped while the cluster is suspended", q.Name)
 	}
 	age := cmp.Or(q.Settings.RetentionAge, defaultRetentionAge)
-	limited := q.Settings.RetentionBytes != 0 || q.Settings.RetentionTasks != 0
+	limited := false
+	for _, s := range append(q.earlier, q.Settings) {
+		age = min(age, cmp.Or(s.RetentionAge, defaultRetentionAge))
+		limited = limited || s.RetentionBytes != 0 || s.RetentionTasks != 0
+	}
+	q.earlier = nil
 	for id, f := range m.finished {
 		if f.QueueNumber != q.Number || f.HistorySequence >= first {
 			continue

@@ -58,6 +58,7 @@ func (r random) command(nested bool) task.Command {
 		r.importTasks, r.importTasks,
 		r.correct, r.correct,
 		r.noteArchived,
+		r.setRetention, r.setRetention,
 		r.control, r.holdingSnooze,
 		r.putDocument, r.putDocument, r.deleteDocument,
 		r.resumeCluster,
@@ -114,7 +115,10 @@ func (r random) token(id task.ID) uint64 {
 func (r random) enqueue() task.Command {
 	c := &task.Enqueue{}
 	for range r.number("tasks", 1, 4) {
-		c.Tasks = append(c.Tasks, r.newTask())
+		n := r.newTask()
+		r.past(&n)
+		r.addedBy(&n)
+		c.Tasks = append(c.Tasks, n)
 	}
 	if r.m.lastProducer > 0 && r.number("with producer", 0, 2) == 0 {
 		c.Producer = uint64(r.number("producer", 1, int(r.m.lastProducer)+1))
@@ -155,6 +159,9 @@ func (r random) newTask() task.NewTask {
 		if n.UniqueMode == task.UniqueDebounce {
 			n.MaxWait = rarely(r, 2, "max wait", func() task.Duration { return r.duration("max wait") })
 		}
+	}
+	if r.m.level >= task.LevelFailureHandlers {
+		n.OnFailure = rarely(r, 2, "on failure", r.failureHandler)
 	}
 	r.parents(&n)
 	return n
@@ -328,7 +335,7 @@ func (r random) move() task.Command {
 }
 
 func (r random) setQueue() task.Command {
-	fields := task.SettingsField(r.number("fields", 0, 31)) // retention has a test of its own
+	fields := task.SettingsField(r.number("fields", 0, 31)) // see also setLimits and setRetention
 	for _, f := range []task.SettingsField{task.FieldMaxTasks, task.FieldMaxBytes, task.FieldDeadLetterQueue} {
 		fields |= rarely(r, 3, "a later field", func() task.SettingsField { return f })
 	}

@@ -137,6 +137,9 @@ func (r *replica) hydrate(t task.Task) (task.Task, error) {
 		return t, nil
 	}
 	payload, err := r.disk.payload(t.ID)
+	if err != nil && t.Failure != nil {
+		payload, err = r.disk.payload(t.Failure.ID)
+	}
 	t.Payload, t.PayloadOnDisk = payload, false
 	return t, err
 }
@@ -382,6 +385,9 @@ func (d *disk) stored() []string {
 	var all []string
 	for kind, records := range d.records {
 		for key, value := range records {
+			if kind == task.KindJournalValue {
+				value = nil
+			}
 			all = append(all, fmt.Sprintf("record %d/%x: %x", kind, key, value))
 		}
 	}

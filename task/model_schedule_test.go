@@ -303,7 +303,7 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 	}
 	if h, taken := m.hold(modelKey{q.Number, n.UniqueKey}); taken && n.UniqueKey != "" {
 		owned := m.owns(h.holder, modelKey{q.Number, n.UniqueKey}) && !slices.Contains(gone, h.holder)
-		switch inWindow, runs := m.now < h.until, owned && m.live[h.holder].State == task.Running; n.UniqueMode {
+		switch inWindow, runs := m.now < h.until, owned && m.live[h.holder].inProgress(); n.UniqueMode {
 		case task.UniqueReject, task.UniqueReturn:
 			if owned || inWindow {
 				return false
@@ -361,7 +361,7 @@ func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 	if s.Policy.Overlap == task.OverlapReplaceWaiting {
 		item := m.makeTask(s, t)
 		for _, l := range m.tasksOf(s) {
-			if item.Code == task.OK && l.ID != item.ID && s.runOf(l) == l.ID && m.groupOf(l.ID) == task.NoGroup && l.State != task.Running && l.Attempt == 0 {
+			if item.Code == task.OK && l.ID != item.ID && s.runOf(l) == l.ID && m.groupOf(l.ID) == task.NoGroup && !l.inProgress() && l.Attempt == 0 {
 				m.supersede(s, l)
 			}
 		}

@@ -114,6 +114,7 @@ func (m *model) toDeadLetter(t *modelTask, why task.Reason) {
 		m.changeQueue(t, to)
 		t.OriginQueue = q.Name
 	}
+	m.createFailureTask(t, q)
 }
 
 // toHistory moves a task from memory to its queue's history, with the name of the worker that was running it.
@@ -129,6 +130,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 	t.Worker = worker
 	t.State, t.Reason, t.FinishedAt, t.RunAt = s, why, m.now, 0
 	m.changed(t, from)
+	m.dropStepValues(t)
 	t.HistorySequence = q.History.Next
 	q.History.Next++
 	m.retainOutcome(t, s)
@@ -241,6 +243,7 @@ func (m *model) emit(t *modelTask, e task.Event) {
 // changed records a task's transition to its current state.
 func (m *model) changed(t *modelTask, from task.State) {
 	m.rerank(t, from)
+	m.watchRetention(t)
 	m.emit(t, task.Event{From: from, To: t.State, Reason: t.Reason})
 }
 
@@ -248,6 +251,7 @@ func (m *model) changed(t *modelTask, from task.State) {
 func (m *model) changeQueue(t *modelTask, q *modelQueue) {
 	from := t.Queue
 	t.Queue, t.QueueNumber = q.Name, q.Number
+	m.watchRetention(t)
 	m.emit(t, task.Event{Kind: task.EventMoved, FromQueue: from, From: t.State, To: t.State, Reason: t.Reason})
 }
 

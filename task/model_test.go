@@ -76,6 +76,7 @@ type model struct {
 	leaving    []*modelTask     // tasks that count as ended while a graph is validated
 	documents  []*task.Document // in order of creation
 	audits     []task.AuditRecord
+	nextExpiry task.Time // when expired dead letters are next deleted, or 0
 }
 
 // modelTask is a live task: its view, and the fields that the view does not show.
@@ -107,6 +108,8 @@ type modelQueue struct {
 	holds      map[task.HoldTarget]task.ActiveHold
 	limits     map[string]task.KeyLimits // of the keys that have their own
 	gone       bool                      // it was deleted
+
+	earlier []task.QueueSettings // replaced since the last followRetention
 }
 
 // modelKey is a unique key: keys are per queue.
@@ -147,6 +150,7 @@ func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]ta
 		results = append(results, m.execute(c))
 		m.leaveSchedules()
 		m.enqueueCallbacks()
+		m.admitFailureTasks()
 	}
 	return results, m.effects
 }

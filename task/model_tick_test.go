@@ -72,7 +72,9 @@ func (m *model) tick() task.Result {
 	m.forgetWorkflows()
 	m.cancelMembers()
 	m.enqueueCallbacks()
+	m.admitFailureTasks()
 	m.ageBatches()
+	m.expireDeadLetters()
 	for k, h := range m.keys {
 		if _, taken := m.hold(k); !taken && h.until <= m.now {
 			delete(m.keys, k)

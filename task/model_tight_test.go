@@ -87,6 +87,7 @@ func (g tightGroup) apply(t reporter, term uint64, commands ...task.Command) {
 		if err := r.hydrateLeased(results); err != nil {
 			t.Fatalf("replica %d: %v", i, err)
 		}
+		r.readLeasedJournals(t, results)
 		got := fmt.Sprintf("%+v, %+v", results, effects)
 		if i == 0 {
 			first = got

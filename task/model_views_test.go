@@ -82,6 +82,7 @@ func compareTask(t reporter, r *replica, want task.Task) {
 	if !ok {
 		t.Fatalf("task %d is lost, want %+v", want.ID, want)
 	}
+	r.readJournal(t, &got)
 	same(t, fmt.Sprintf("task %d", want.ID), got, want)
 }
 
@@ -359,7 +360,8 @@ func (m *model) nextTimer() task.Time {
 	for _, o := range m.openings() {
 		at(o.at)
 	}
-	if len(m.cascades) > 0 || len(m.purges) > 0 {
+	at(m.nextExpiry)
+	if len(m.cascades) > 0 || len(m.purges) > 0 || m.hasUnusedRoom() {
 		at(m.now)
 	}
 	for _, s := range m.schedules {
