@@ -110,6 +110,10 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	} else {
 		q, _ = m.queueFor(name) // hasRoom has predicted the result
 	}
+	priority := m.tasks.shape(dead).priority
+	if failure.Reason == ReasonExpired && name == from.name && !from.settings.Rate.IsZero() && m.level >= levelExpiredReportsYield {
+		priority = 0 // otherwise the failure tasks would use up the rate, and make further tasks expire
+	}
 
 	s, r := m.tasks.alloc()
 	r.id, r.enqueued = m.nextID, m.now
@@ -119,7 +123,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	}
 	c := cold{labels: of.labels, trace: of.trace, failure: failure}
 	shape := shape{
-		queue: q.number, kind: m.kinds.acquire(of.handler.Kind), priority: m.tasks.shape(dead).priority,
+		queue: q.number, kind: m.kinds.acquire(of.handler.Kind), priority: priority,
 		keys: m.dispatchKeys.acquire(m.dispatchKeysOf(&c), &m.requirements),
 	}
 	m.applyHandlerLimits(r, &shape, q)

@@ -140,3 +140,60 @@ func TestEveryCommandWithAFailureHandlerNeedsItsLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestPriorityOfAFailureTask(t *testing.T) {
+	rate := task.Rate{Tasks: 1, Per: second}
+	limited := task.QueueSettings{Rate: rate}
+	for name, tt := range map[string]struct {
+		level    uint32
+		settings task.QueueSettings
+		queue    string // of the handler
+		fails    bool   // instead of expiring
+		want     uint8
+	}{
+		"expired under a rate":      {level: 11, settings: limited, want: 0},
+		"the same queue by name":    {level: 11, settings: limited, queue: "q", want: 0},
+		"with a dead letter queue":  {level: 11, settings: task.QueueSettings{Rate: rate, DeadLetterQueue: "dead"}, want: 0},
+		"level 10":                  {level: 10, settings: limited, want: 7},
+		"failed":                    {level: 11, settings: limited, fails: true, want: 7},
+		"no rate":                   {level: 11, want: 7},
+		"a rate per key":            {level: 11, settings: task.QueueSettings{KeyRate: rate}, want: 7},
+		"another queue with a rate": {level: 11, settings: limited, queue: "ops", want: 7},
+		"waiting for another queue": {level: 11, settings: limited, queue: "draining", want: 7},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDirect(t)
+			d.do(&task.RaiseFeatureLevel{Level: tt.level},
+				&task.SetQueue{Queue: "q", Fields: task.FieldRate | task.FieldKeyRate | task.FieldDeadLetterQueue, Settings: tt.settings},
+				&task.SetQueue{Queue: "ops", Fields: task.FieldRate, Settings: limited},
+				&task.SetQueueMode{Queue: "draining", Mode: task.QueueDraining})
+			dead := d.add(task.NewTask{Queue: "q", Priority: 7, TTL: second, OnFailure: task.FailureHandler{Kind: "failed", Queue: tt.queue}})
+			if tt.fails {
+				d.runNext("q", task.OutcomeFailPermanent)
+			}
+			d.clock += second
+			d.settle()
+			got := d.get(dead + 1)
+			same(t, "kind and priority", []any{got.Kind, got.Priority}, []any{"failed", tt.want})
+		})
+	}
+}
+
+func TestFailureTasksUseTheRateThatNewTasksLeave(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel},
+		&task.SetQueue{Queue: "q", Fields: task.FieldRate, Settings: task.QueueSettings{Rate: task.Rate{Tasks: 2, Per: second}}},
+		&task.OpenSession{Kinds: []string{"send", "failed"}, Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
+	code := task.NewTask{Queue: "q", Kind: "send", Priority: 5, TTL: second, OnFailure: task.FailureHandler{Kind: "failed"}}
+	d.enqueue(20, code)
+	for range 5 {
+		d.clock += second
+		d.settle()
+		d.add(code)
+		var kinds []string
+		for _, l := range d.leaseAll() {
+			kinds = append(kinds, l.Kind)
+		}
+		same(t, "starts in one second", kinds, []string{"send", "failed"})
+	}
+}

@@ -276,4 +276,6 @@ const (
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11
+	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a queue with a rate.
+	levelExpiredReportsYield = level11
 )

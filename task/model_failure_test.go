@@ -10,6 +10,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// yieldingReportsLevel is the feature level from which the failure tasks of expired tasks leave a rate to the other tasks.
+const yieldingReportsLevel = 11
+
 // namedKind is the implicit requirement of a failure task, which a session meets by listing its kinds.
 var namedKind = task.Label{}
 
@@ -30,6 +33,9 @@ func (m *model) createFailureTask(dead *modelTask, from *modelQueue) {
 		n.Failure.Error = dead.Errors[len(dead.Errors)-1].Message
 	}
 	to := cmp.Or(dead.OnFailure.Queue, from.Name)
+	if m.level >= yieldingReportsLevel && dead.Reason == task.ReasonExpired && to == from.Name && from.Settings.Rate.Tasks > 0 {
+		n.Priority = 0
+	}
 	blocked := to != from.Name && (len(m.roomWaiters(to)) > 0 || !m.hasRoom(to, dead))
 	q := from
 	if !blocked {
