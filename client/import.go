@@ -150,7 +150,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 func (t *TaskInfo) proto() *rowlockv1.Task {
 	p := convert[rowlockv1.Task](t)
 	p.Journal = t.journal()
-	p.StartedAt, p.HeartbeatAt, p.NominalAt, p.Progress, p.Result, p.Interruptions, p.WaitingFor, p.Redacted = nil, nil, nil, nil, nil, nil, nil, nil
+	p.HeartbeatAt, p.NominalAt, p.Progress, p.Result, p.Interruptions, p.WaitingFor, p.Redacted = nil, nil, nil, nil, nil, nil, nil
 	p.WorkerId, p.Fingerprint, p.Schedule, p.WorkflowId, p.Ref, p.BatchId, p.CallbackOf, p.Callback = "", "", "", "", "", "", "", ""
 	p.Token, p.Unreceived, p.FailingStep, p.StepRetryAt, p.MissedSteps = 0, 0, nil, nil, nil
 	return p

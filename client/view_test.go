@@ -21,7 +21,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	})
 	apifields.Check(t, func(p *pb.Task) *pb.Task { return task(p).proto() }, omitted{
 		"TaskInfo omits them": "Journal.version Journal.unchanged Journal.more Dependency.ref",
-		"an import ignores them": `Task.started_at Task.heartbeat_at Task.nominal_at Task.progress Task.result Task.interruptions
+		"an import ignores them": `Task.heartbeat_at Task.nominal_at Task.progress Task.result Task.interruptions
 			Task.waiting_for Task.redacted Task.worker_id Task.fingerprint Task.schedule Task.workflow_id Task.ref Task.batch_id
 			Task.callback_of Task.callback Task.token Task.unreceived Task.step_retry_at Task.missed_steps`,
 	})

@@ -252,6 +252,7 @@ func (c *Move) apply(m *Machine) Result {
 	if q.mode == QueueDraining {
 		return Result{Code: Draining}
 	}
+	carriers := m.movedCarriers(c.IDs, q)
 	return m.each(c.IDs, None, func(s slot, r *record) Code {
 		if r.state == Running {
 			return WrongState
@@ -259,11 +260,16 @@ func (c *Move) apply(m *Machine) Result {
 		if m.queueOf(r) == q {
 			return OK
 		}
-		return m.moveTo(s, r, q)
+		return m.moveCarrying(s, r, q, carriers[r.id])
 	})
 }
 
 func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
+	return m.moveCarrying(s, r, q, m.carriesKey(r, q))
+}
+
+// moveCarrying moves a task to q, where it holds its ordered key if carries is true.
+func (m *Machine) moveCarrying(s slot, r *record, q *queue, carries bool) Code {
 	m.touch(s, r)
 	if r.flags&flagUnique != 0 {
 		c := m.coldOf(r)
@@ -284,6 +290,9 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 	m.clearOrigin(r)
 	m.leaveStreak(r, q)
 	m.changeQueue(r, q)
+	if carries {
+		m.holdCarriedKey(r)
+	}
 	if m.needsNewRank(r, None, r.state) {
 		m.rerank(r, false)
 	}

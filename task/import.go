@@ -34,6 +34,8 @@ type ImportedTask struct {
 	// Found is the result of the proposer's lookup of ID: None if there was no task, a finished state for a task in the history, or the
 	// state of a live task.
 	Found State
+	// Started means that the task is running, snoozed or suspended, which Attempt does not count. It requires levelCarriedKeys.
+	Started bool
 }
 
 // ImportTasks imports tasks: Items[i] = {ID, Code, State}. TaskExists means that a task with the ID exists, in State, and was not replaced.
@@ -63,6 +65,9 @@ func (c *ImportTasks) level() uint32 {
 	level := LevelFeatures
 	for i := range c.Tasks {
 		level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel(), c.Tasks[i].errorLevel())
+		if c.Tasks[i].Started {
+			level = max(level, levelCarriedKeys)
+		}
 	}
 	return level
 }
@@ -82,9 +87,10 @@ func (c *ImportTasks) apply(m *Machine) Result {
 		return Result{Code: ResolveAgain}
 	}
 	items := make([]Item, len(c.Tasks))
+	carriers := m.importedCarriers(c.Tasks)
 	some := false
 	for i := range c.Tasks {
-		items[i] = m.importOne(c, &c.Tasks[i])
+		items[i] = m.importOne(c, &c.Tasks[i], carriers[i])
 		some = some || items[i].Code == OK
 	}
 	if some {
@@ -144,7 +150,7 @@ func (t *ImportedTask) parentMissing(id ID) bool {
 	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == None })
 }
 
-func (m *Machine) importOne(c *ImportTasks, t *ImportedTask) Item {
+func (m *Machine) importOne(c *ImportTasks, t *ImportedTask, carries bool) Item {
 	item, deps := m.validateImport(c, t, m.evictForQueues)
 	if item.Code != OK {
 		return item
@@ -152,12 +158,12 @@ func (m *Machine) importOne(c *ImportTasks, t *ImportedTask) Item {
 	if s := m.index.get(t.ID); s != 0 {
 		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because the task is not running
 	}
-	item.State = m.createImported(t, &deps)
+	item.State = m.createImported(t, &deps, carries)
 	return item
 }
 
 // createImported creates a task that validateImport has accepted, and returns its state.
-func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
+func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents, carries bool) State {
 	q, _ := m.queueFor(t.Queue) // validateImport has made space
 	s, r := m.tasks.alloc()
 	r.id = t.ID
@@ -199,6 +205,9 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
 	m.await(r.id, deps.waits)
 	if deps.notNeeded != 0 {
 		m.cascadeNotNeeded(deps.notNeeded)
+	}
+	if carries {
+		m.holdCarriedKey(r)
 	}
 	m.setImportedState(s, r, t, len(deps.waits) > 0)
 	m.rejoinChildren(s, r, t.Steps)
@@ -269,6 +278,9 @@ func notLater(t, now Time) Time {
 // minImport is the smallest encoding of an ImportedTask.
 const minImport = minNewTask + 12
 
+// importStarted encodes ImportedTask.Started in the byte of its state.
+const importStarted = 1 << 7
+
 func (c *ImportTasks) encode(b []byte) []byte {
 	b = appendUint(appendUint(appendBool(b, c.Replace), uint64(c.Next)), c.Imports)
 	b = appendUint(b, uint64(len(c.Tasks)))
@@ -288,7 +300,11 @@ func (c *ImportTasks) decode(r *reader) {
 
 func (t *ImportedTask) append(b []byte) []byte {
 	b = t.NewTask.append(appendUint(b, uint64(t.ID)))
-	b = append(b, byte(t.State), byte(t.Reason), byte(t.Found), t.Deaths)
+	state := byte(t.State)
+	if t.Started {
+		state |= importStarted
+	}
+	b = append(b, state, byte(t.Reason), byte(t.Found), t.Deaths)
 	b = appendInt(appendInt(appendInt(b, t.EnqueuedAt), t.ExpiresAt), t.DiedAt)
 	b = appendUint(appendUint(b, uint64(t.Attempt)), uint64(t.Failures))
 	return appendBytes(appendErrors(b, t.Errors), t.Origin)
@@ -297,7 +313,13 @@ func (t *ImportedTask) append(b []byte) []byte {
 func (t *ImportedTask) read(r *reader) {
 	t.ID = ID(r.uint())
 	t.NewTask.read(r)
-	t.State, t.Reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
+	state := r.byte()
+	t.Started = state&importStarted != 0
+	t.State = State(state &^ importStarted)
+	if t.State >= stateCount {
+		r.fail()
+	}
+	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
 	t.Found, t.Deaths = State(r.byteMax(byte(stateCount-1))), r.byte()
 	t.EnqueuedAt, t.ExpiresAt, t.DiedAt = r.int(), r.int(), r.int()
 	t.Attempt, t.Failures = uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1))

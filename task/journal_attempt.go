@@ -109,8 +109,9 @@ func (t *ImportedTask) errorLevel() uint32 {
 	return BaseLevel
 }
 
-// LimitTo is NewTask.LimitTo, and also removes the errors of steps below LevelStepAttempts.
+// LimitTo is NewTask.LimitTo, and also removes the errors of steps below LevelStepAttempts, and Started below levelCarriedKeys.
 func (t *ImportedTask) LimitTo(level uint32) {
+	t.Started = t.Started && level >= levelCarriedKeys
 	if t.NewTask.LimitTo(level); level < t.errorLevel() {
 		t.Errors = slices.DeleteFunc(slices.Clone(t.Errors), AttemptError.ofStep)
 	}

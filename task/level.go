@@ -278,4 +278,6 @@ const (
 	levelManyKinds = level11
 	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a queue with a rate.
 	levelExpiredReportsYield = level11
+	// levelCarriedKeys: a moved or imported task keeps holding its ordered key; see singleton_carry.go. It introduces ImportedTask.Started.
+	levelCarriedKeys = level11
 )

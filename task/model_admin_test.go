@@ -199,10 +199,15 @@ func (m *model) move(c *task.Move) task.Result {
 	if q.Mode == task.QueueDraining {
 		return task.Result{Code: task.Draining}
 	}
-	return items(c.IDs, func(id task.ID) task.Item { return m.moveOne(id, q) })
+	before := m.keysInUse()
+	return items(c.IDs, func(id task.ID) task.Item { return m.moveAmong(id, q, before) })
 }
 
 func (m *model) moveOne(id task.ID, to *modelQueue) task.Item {
+	return m.moveAmong(id, to, m.keysInUse())
+}
+
+func (m *model) moveAmong(id task.ID, to *modelQueue, before keysInUse) task.Item {
 	t, live := m.live[id]
 	if !live {
 		return task.Item{ID: id, Code: task.NotLive}
@@ -224,14 +229,15 @@ func (m *model) moveOne(id task.ID, to *modelQueue) task.Item {
 		}
 		m.keys[there] = h
 	}
-	state := t.State
+	state, held := t.State, t.holds
 	m.unready(t)
 	m.releaseSingleton(t, state, task.None)
 	t.State, t.OriginQueue = state, ""
 	m.changeQueue(t, to)
+	t.holds = held && m.mayKeepHolding(t, before)
 	m.rerank(t, task.None)
 	if state == task.Pending {
-		m.queueUp(t, false)
+		m.queueUp(t, t.holds)
 	}
 	return task.Item{ID: id, State: t.State}
 }

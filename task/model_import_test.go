@@ -34,7 +34,8 @@ func (m *model) importTasks(c *task.ImportTasks) task.Result {
 		}
 	}
 	before := m.imports
-	r := items(c.Tasks, func(t task.ImportedTask) task.Item { return m.importOne(t, c.Replace) })
+	keys := m.keysInUse()
+	r := items(c.Tasks, func(t task.ImportedTask) task.Item { return m.importOne(t, c.Replace, keys) })
 	for _, item := range r.Items {
 		if item.Code == task.OK {
 			m.imports = before + 1
@@ -43,7 +44,7 @@ func (m *model) importTasks(c *task.ImportTasks) task.Result {
 	return r
 }
 
-func (m *model) importOne(t task.ImportedTask, replace bool) task.Item {
+func (m *model) importOne(t task.ImportedTask, replace bool, keys keysInUse) task.Item {
 	old, live := m.live[t.ID]
 	switch {
 	case live && (!replace || old.State == task.Running):
@@ -77,7 +78,7 @@ func (m *model) importOne(t task.ImportedTask, replace bool) task.Item {
 		m.remove(old)
 		m.leaveSchedules()
 	}
-	return task.Item{ID: t.ID, State: m.createImported(t, waits)}
+	return task.Item{ID: t.ID, State: m.createImported(t, waits, keys)}
 }
 
 // refusesImport validates an imported task's state and queue.
@@ -131,7 +132,7 @@ func (m *model) importedParents(t *task.ImportedTask) ([]task.ID, task.Code) {
 }
 
 // createImported creates an imported task that has passed all checks.
-func (m *model) createImported(t task.ImportedTask, waits []task.ID) task.State {
+func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysInUse) task.State {
 	q := m.ensureQueue(t.Queue)
 	last := max(m.lastID, t.ID)
 	n := t.NewTask
@@ -162,6 +163,8 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID) task.State 
 	if t.UniqueKey != "" && t.State != task.DeadLetter {
 		m.keys[modelKey{q.Number, t.UniqueKey}] = modelHold{l.ID, l.EnqueuedAt + t.UniqueWindow}
 	}
+	started := (t.Attempt > 0 || t.Started) && (t.State == task.Pending || t.State == task.Scheduled)
+	l.holds = l.Ordered && started && m.mayKeepHolding(l, keys)
 	m.live[l.ID] = l
 	delete(m.kept, l.ID)
 	q.Enqueued++
@@ -220,6 +223,7 @@ func (r random) imported() task.ImportedTask {
 		}),
 		Origin: some(r, "origin", "", "", "q", "never seen"),
 	}
+	t.Started = r.m.level >= carriedKeysLevel && some(r, "started", false, true)
 	r.past(&t.NewTask)
 	if r.number("a deleted one", 0, 2) == 0 {
 		t.ID = task.ID(r.number("deleted", 1, int(r.m.lastID)+2))

@@ -134,6 +134,8 @@ func importedCounts(out *ImportItem, t *pb.Task) error {
 		}
 	}
 	out.Attempt, out.Failures, out.Deaths = uint16(t.GetAttempt()), uint16(t.GetRetryCount()), uint8(t.GetWorkerDeaths())
+	// A pending task with a start time may be a retried dead letter, which has released its ordered key.
+	out.Started = out.State == task.Running || out.State == task.Scheduled && t.GetStartedAt() != nil
 	return nil
 }
 

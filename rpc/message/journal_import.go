@@ -27,6 +27,7 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	for _, why := range []task.Reason{task.ReasonSleeping, task.ReasonWaitingForSignal, task.ReasonWaitingForChildren} {
 		if t.GetReason() == why.String() && (out.State == task.Scheduled || out.State == task.Blocked) {
 			out.State, out.RunAt = task.Pending, 0
+			out.Started = true
 		}
 	}
 	j := t.GetJournal()
