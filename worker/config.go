@@ -36,8 +36,9 @@ type Config struct {
 	// Pool and Labels are shown to operators, and tasks can require them.
 	Pool   string
 	Labels map[string]string
-	// Prefetch is the number of tasks to lease in addition to the running ones. Prefetch plus Concurrency must not exceed 4,096. If nil, it
-	// adapts to the handlers' speed and is 0 for slow handlers, so that tasks do not wait here when they could run elsewhere.
+	// Prefetch is the number of tasks to lease in addition to the running ones. Prefetch plus Concurrency must not exceed 4,096. If nil, the
+	// worker prefetches about 20 ms of work while handlers average under 5 ms, and returns tasks that wait behind about 50 ms of work. With
+	// a number, a task is returned after a second, or a tenth of its timeout if that is less.
 	Prefetch *int
 	// GracePeriod is how long running handlers may continue when the Worker stops. The default is 20 s, and a negative value allows no
 	// time.

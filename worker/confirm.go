@@ -72,8 +72,12 @@ func (lt *leaseTable) confirmed(sequence uint64) {
 	defer lt.mu.Unlock()
 	pending := lt.confirm.pending
 	for ; len(pending) > 0 && pending[0].sequence <= sequence; pending = pending[1:] {
-		pending[0].lease.unconfirmed = false
-		close(pending[0].lease.confirmed)
+		l := pending[0].lease
+		l.unconfirmed = false
+		if l.state == leaseRunning {
+			lt.startTiming(l)
+		}
+		close(l.confirmed)
 		pending[0].lease = nil
 	}
 	lt.confirm.pending = pending

@@ -54,8 +54,7 @@ func (lt *leaseTable) isHeld(l *lease) bool {
 
 func (lt *leaseTable) releaseHeld(l *lease) {
 	lt.count(Released)
-	lt.settle(l, Outcome{Kind: Released})
-	lt.wakeSender()
+	lt.releaseUnstarted(l)
 }
 
 // forgetHold is called when l leaves the table. From then on, the servers enforce its hold. The caller holds mu.

@@ -22,7 +22,7 @@ func TestFIFO(t *testing.T) {
 	var model []*lease
 	for range 10_000 {
 		if len(model) > 0 && rand.IntN(100) < 48 {
-			if q.front() != model[0] || q.pop() != model[0] {
+			if q.pop() != model[0] {
 				t.Fatal("out of order")
 			}
 			model = model[1:]
@@ -49,41 +49,6 @@ func TestReconnectPause(t *testing.T) {
 	}
 	if got := reconnectPause(1_000_000); got < time.Second {
 		t.Errorf("%s after a long time, want 1s at least", got)
-	}
-}
-
-// TestPrefetchAdaptsToHandlerSpeed checks that fast handlers get 20 ms of work prefetched, that slow handlers get none, and that one slow
-// task disables prefetching.
-func TestPrefetchAdaptsToHandlerSpeed(t *testing.T) {
-	settle := func(p *prefetchTuner, took time.Duration) int {
-		for range 200 {
-			p.observe(took)
-		}
-		return p.prefetch()
-	}
-	for _, row := range []struct {
-		took        time.Duration
-		concurrency int
-		want        int
-	}{
-		{0, 64, 4032}, {time.Microsecond, 64, 4032}, {time.Millisecond, 16, 320}, {4 * time.Millisecond, 1, 5}, {6 * time.Millisecond, 64, 0},
-	} {
-		p := &prefetchTuner{concurrency: row.concurrency}
-		if p.prefetch() != 0 {
-			t.Error("got a prefetch before the first task, want 0")
-		}
-		if got := settle(p, row.took); got != row.want {
-			t.Errorf("%v at concurrency %d: %d, want %d", row.took, row.concurrency, got, row.want)
-		}
-		p.observe(10 * time.Second)
-		if got := p.prefetch(); got != 0 {
-			t.Errorf("%d after a slow task, want 0", got)
-		}
-	}
-	fixed := 7
-	p := &prefetchTuner{concurrency: 1, fixed: &fixed}
-	if settle(p, time.Minute) != 7 {
-		t.Error("a fixed prefetch changed")
 	}
 }
 
@@ -138,32 +103,6 @@ func TestSessionDeadlineCountsFromSending(t *testing.T) {
 	}
 	if !h.expired(at(18*time.Second)) || h.expired(at(19*time.Second)) {
 		t.Error("expired should return true exactly once")
-	}
-}
-
-// TestStalledPrefetchIsReleased checks that tasks that wait while all handlers are busy are released, so that they can run elsewhere.
-func TestStalledPrefetchIsReleased(t *testing.T) {
-	lt := newTestTable(2)
-	now := time.Now()
-	lt.receive(leased(1, 2, 3), now)
-	lt.take(nil)
-	lt.releaseIfStalled(now.Add(time.Hour), stalled)
-	if lt.queue.len() != 2 {
-		t.Fatal("tasks were released although a handler is free")
-	}
-	lt.take(nil)
-	lt.releaseIfStalled(now.Add(stalled/2), stalled)
-	if lt.queue.len() != 1 {
-		t.Fatal("tasks were released too early")
-	}
-	lt.releaseIfStalled(now.Add(2*stalled), stalled)
-	var m rowlockv1.WorkRequest
-	lt.fill(&m)
-	if len(m.GetOutcomes()) != 1 || m.GetOutcomes()[0].GetToken() != 3 || !m.GetOutcomes()[0].GetReleased() {
-		t.Errorf("got %v", m.GetOutcomes())
-	}
-	if m.GetCapacity() != 2 {
-		t.Errorf("capacity %d, want 2", m.GetCapacity())
 	}
 }
 

@@ -29,6 +29,9 @@ type lease struct {
 	state    leaseState
 	received time.Time
 
+	handlerTime time.Duration // pace.handlerTime when the task was received
+	began       time.Time     // when the handler was allowed to start, or zero
+
 	cancel   context.CancelCauseFunc // cancels the context of the running handler
 	cause    error                   // the reason that the lease is gone
 	started  bool                    // the start has been reported to the servers
@@ -60,6 +63,7 @@ func (l *lease) end(o Outcome) {
 	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
 	l.outcome.UsedSteps = o.Kind != Completed && l.journal.StartedStep()
 	l.outcome.MissedSteps = l.journal.Missed()
+	l.outcome.Unstarted = false
 	if l.diesWith(o) {
 		l.outcome.Result = &rowlockv1.Outcome_Crashed{Crashed: lostContact}
 		return
@@ -84,6 +88,9 @@ func (l *lease) end(o Outcome) {
 		}}
 	}
 }
+
+// canUndo reports whether the servers undo the lease if it is released as unstarted.
+func (l *lease) canUndo() bool { return l.given.GetFeatureLevel() >= protocol.LevelUnstarted }
 
 // reportProgress stores the task's progress until it is sent.
 func (l *lease) reportProgress(percent int, message string) {

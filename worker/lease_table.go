@@ -42,6 +42,10 @@ type leaseTable struct {
 	stats  Stats
 	pause  pause
 
+	pace     pace
+	review   *time.Timer // fires when returnOverdue is due
+	reviewAt time.Time   // zero if no review is due
+
 	holding map[fairKey]*lease // for each key, the latest lease whose unacknowledged outcome holds it
 
 	remaining    int       // the number of tasks that may still start; negative means unlimited
@@ -64,7 +68,6 @@ type handlerCounts struct {
 	idle  int // waiting for a task
 	busy  int // running a task
 	stray int // busy handlers whose lease is gone
-	tuner prefetchTuner
 }
 
 func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
@@ -75,7 +78,8 @@ func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
 		running:   make(map[string]*lease),
 		holding:   make(map[fairKey]*lease),
 		confirm:   confirmations{quick: make(map[string]bool)},
-		counts:    handlerCounts{tuner: prefetchTuner{concurrency: config.Concurrency, fixed: config.Prefetch}},
+		pace:      pace{slots: config.Concurrency, fixed: config.Prefetch},
+		review:    time.NewTimer(maxWait),
 		out:       outbox{sentCapacity: -1},
 		remaining: -1,
 	}
@@ -115,10 +119,12 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	fresh := make([]lease, len(tasks))
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
+	handlerTime := lt.pace.handlerTime(now)
 	for i, p := range tasks {
 		reissued := lt.reclaim(p)
 		l := &fresh[i]
 		l.given, l.table, l.received = p, lt, now
+		l.handlerTime = handlerTime
 		l.task.fill(p)
 		l.task.sink = l
 		lt.leases[p.GetToken()] = l
@@ -130,20 +136,17 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 			continue
 		}
 		if lt.drained || lt.queue.len() >= maxHeld {
-			lt.settle(l, Outcome{Kind: Released})
+			lt.releaseUnstarted(l)
 			continue
 		}
 		if lt.isHeld(l) {
 			lt.releaseHeld(l)
 			continue
 		}
-		lt.queue.push(l)
+		lt.enqueue(l, now)
 	}
 	for range min(lt.counts.idle, lt.queue.len()) {
 		lt.work.Signal()
-	}
-	if lt.drained {
-		lt.wakeSender()
 	}
 }
 
@@ -186,6 +189,8 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 		lt.running[l.given.GetId()] = l
 		if l.unconfirmed = lt.confirm.needed(l); l.unconfirmed {
 			l.confirmed = make(chan struct{})
+		} else {
+			lt.startTiming(l)
 		}
 		l.state, l.cancel = leaseRunning, cancel
 		lt.counts.busy++
@@ -246,7 +251,7 @@ func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
 		return false
 	}
 	lt.counts.busy--
-	lt.counts.tuner.observe(took)
+	lt.stopTiming(l, took)
 	if o.Kind != Released {
 		lt.confirm.observe(l.given.GetKind(), took)
 	}
@@ -256,7 +261,11 @@ func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
 		if !l.diesWith(o) {
 			lt.count(o.Kind)
 		}
-		lt.settle(l, o)
+		if o.Kind == Released && !l.ran.Load() {
+			lt.releaseUnstarted(l)
+		} else {
+			lt.settle(l, o)
+		}
 		if l.outcome.GetHoldKey() != nil {
 			lt.holdKey(l)
 		}
@@ -279,6 +288,13 @@ func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
 func (lt *leaseTable) settle(l *lease, o Outcome) {
 	l.end(o)
 	lt.out.outcomes = append(lt.out.outcomes, l)
+}
+
+// releaseUnstarted releases a lease whose handler has not been called, and never will be. The caller holds mu.
+func (lt *leaseTable) releaseUnstarted(l *lease) {
+	lt.settle(l, Outcome{Kind: Released})
+	l.outcome.Unstarted = l.canUndo()
+	lt.wakeSender()
 }
 
 // count adds a handler's outcome to the statistics. The caller holds mu.
@@ -437,8 +453,7 @@ func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 		switch {
 		case !ok || l.stopping: // the servers repeat the request
 		case l.state == leaseQueued:
-			lt.settle(l, Outcome{Kind: Released})
-			lt.wakeSender()
+			lt.releaseUnstarted(l)
 		case l.state == leaseRunning:
 			l.stopping = true
 			lt.logLater(func() {
@@ -490,12 +505,4 @@ func (q *fifo) pop() *lease {
 	q.first = (q.first + 1) & (len(q.ring) - 1)
 	q.count--
 	return l
-}
-
-// front returns the first lease, or nil if the queue is empty.
-func (q *fifo) front() *lease {
-	if q.count == 0 {
-		return nil
-	}
-	return q.ring[q.first]
 }

@@ -1,8 +1,6 @@
 package worker
 
 import (
-	"time"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -106,7 +104,7 @@ func (lt *leaseTable) capacity() int {
 	if lt.drained {
 		return 0
 	}
-	n := lt.counts.tuner.concurrency - lt.counts.stray + lt.counts.tuner.prefetch()
+	n := lt.pace.slots - lt.counts.stray + lt.pace.steadyPrefetch()
 	if lt.remaining >= 0 {
 		n = min(n, lt.counts.busy-lt.counts.stray+lt.remaining)
 	}
@@ -189,19 +187,8 @@ func (lt *leaseTable) releaseQueued() {
 	for lt.queue.len() > 0 {
 		if l := lt.queue.pop(); l.state == leaseQueued {
 			lt.stats.Released++
-			lt.settle(l, Outcome{Kind: Released})
+			lt.releaseUnstarted(l)
 		}
 	}
 	lt.wakeSender()
-}
-
-// releaseIfStalled releases the prefetched tasks if all handlers are busy and the oldest task has waited longer than limit, so that they
-// can run elsewhere. If a handler is free, the delay came from a pause of the whole machine, and the handler is about to take the task.
-func (lt *leaseTable) releaseIfStalled(now time.Time, limit time.Duration) {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-	if l := lt.queue.front(); l != nil && lt.counts.busy >= lt.counts.tuner.concurrency && now.Sub(l.received) > limit {
-		lt.counts.tuner.stall()
-		lt.releaseQueued()
-	}
 }

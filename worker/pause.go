@@ -141,8 +141,7 @@ func (lt *leaseTable) releaseIfPaused(l *lease) bool {
 		return false
 	}
 	lt.count(Released)
-	lt.settle(l, Outcome{Kind: Released})
-	lt.wakeSender()
+	lt.releaseUnstarted(l)
 	return true
 }
 

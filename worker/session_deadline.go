@@ -175,11 +175,12 @@ func (w *Worker) monitorSession(ctx context.Context) {
 		select {
 		case <-timer.C:
 		case <-w.welcomed:
+		case <-w.table.review.C:
+			w.table.returnOverdue(time.Now())
 		case <-ctx.Done():
 			return
 		}
 		now := w.checkLeases()
-		w.table.releaseIfStalled(time.Now(), stalled)
 		w.table.wakeSender()
 		pause := checkInterval
 		if at, ok := w.deadline.end(); ok {

@@ -58,13 +58,14 @@ func (lt *leaseTable) markStuck(l *lease) {
 	}
 	l.stuck = true
 	lt.counts.busy--
+	lt.stopTiming(l, time.Since(l.began))
 	lt.stats.Stuck++
 	stuck := lt.stats.Stuck
 	lt.logLater(func() {
 		lt.taskLogger(l, ErrTimeout.Error()).Error("a handler ignores its timeout: the worker is unhealthy until it returns", "stuck", stuck)
 	})
 	lt.replace()
-	if stuck >= max(lt.counts.tuner.concurrency, minStuckLimit) {
+	if stuck >= max(lt.pace.slots, minStuckLimit) {
 		lt.overrun()
 	}
 	lt.wakeSender()
