@@ -141,7 +141,7 @@ SETTINGS: list[Option] = [
     ("labels", pairs, "KEY=VALUE,…", "labels that tasks can require"),
     ("max_tasks", count, "N", "exit after this many tasks per process; to replace processes, use --max-tasks-per-child"),
     ("send_output", boolean, "true|false", "send what handlers log to the servers, for 'rowlock task logs' (default true)"),
-    ("prefetch", boolean, "true|false", "lease about 20ms of work in advance while tasks finish quickly (default true)"),
+    ("prefetch", boolean, "true|false", "lease about 20ms of work in advance while tasks average under 5ms (default true)"),
 ]
 
 # With their defaults.

@@ -15,6 +15,7 @@ from rowlock._failures import is_unacceptable
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Message
 from rowlock._loop import Loop
+from rowlock._pace import Pace
 from rowlock._session import Lease, Session
 from rowlock.client import Client
 from rowlock.running import now
@@ -27,11 +28,8 @@ STOP_WAIT = 5.0  # for handlers that were told to stop after the grace period
 CLEANUP_WAIT = 2.0  # the end of that wait, for the `finally` blocks of handlers that had to be interrupted
 MIN_PATIENCE = 0.5  # for an exception to reach a stuck handler, however short the stop timeout is
 STALL = 3.0  # a loop that was blocked this long may have lost the leases it had not started
-MAX_QUEUED = 1.0  # a prefetched task that has waited this long goes back to its queue
+MIN_REVIEW = 0.002  # until the prefetched tasks are checked again
 SNOOZE = 1.0  # for a task that cannot start here yet
-PREFETCH_WINDOW = 0.02  # prefetch as many tasks as finish in this time
-PREFETCH_MIN_RATE = 200  # tasks per second below which nothing is prefetched
-MAX_PREFETCH = 1000
 LINGER = 0.01  # longest time that outcomes wait for a larger batch while enough tasks are prefetched
 MAX_SUSPECTS = 1000  # remembered IDs of tasks that need a process of their own
 
@@ -65,6 +63,9 @@ class Executor(Protocol):
 
     def announce(self) -> None:
         """Report that the servers know the worker."""
+
+    def slots(self) -> int:
+        """Return how many tasks can run at once."""
 
     def room(self) -> int:
         """Return how many more tasks can start now."""
@@ -117,9 +118,7 @@ class Dispatcher:
         self._outcomes: defaultdict[Session, list[tuple[Lease, Message]]] = defaultdict(list)
         self._suspects: dict[str, None] = {}
         self._started = 0
-        self._finished = 0  # since the last tick
-        self._rate = 0.0  # finished tasks per second, smoothed
-        self._prefetch = 0
+        self._review_at = math.inf  # when a prefetched task may be overdue
         self._ticked_at = now()
         self._stalled_at = 0.0
         self._updated_at = 0.0  # when the sessions last received outcomes
@@ -127,6 +126,9 @@ class Dispatcher:
         self._error: Exception | None = None
         self._search: threading.Thread | None = None  # for tasks that wait under plain names
         executor.attach(self)
+        # Without a second process, starts are reported when tasks are leased, so none may wait.
+        prefetches = settings.prefetch and (executor.supervised or helper is not None)
+        self._pace = Pace(executor.slots(), None if prefetches else 0)
 
     def run(self) -> None:
         """Run tasks until the worker stops."""
@@ -187,56 +189,67 @@ class Dispatcher:
 
     def _busy(self) -> bool:
         awaited = any(not lease.stuck or now() < lease.cleanup_ends for lease in self._running.values())
-        return bool(awaited or self._outcomes or any(s.undelivered for s in self._sessions))
+        waiting = self._queued or self._blocked
+        return bool(awaited or waiting or self._outcomes or any(s.undelivered or s.has_unseen for s in self._sessions))
 
     def _step(self) -> None:
-        self._loop.run_once(LINGER if self._outcomes else TICK)
+        until_review = max(self._review_at - now(), 0.0)
+        self._loop.run_once(min(LINGER if self._outcomes else TICK, until_review))
         if (time := now()) - self._ticked_at >= TICK:
             self._tick(time)
+        if time >= self._review_at:
+            self._return_overdue(time)
         self._dispatch(time)
         if self._helper is not None:
             self._helper.flush()  # it must know a lease before the handler can crash this process
         self._executor.flush()
-        if 0 < self._prefetch < 2 * len(self._queued) and time - self._updated_at < LINGER:
+        prefetch = self._pace.prefetch()
+        if 0 < prefetch < 2 * len(self._queued) and time - self._updated_at < LINGER:
             return
         self._updated_at = time
-        current, wanted = self._sessions[-1], self._wanted()
-        current.update(self._outcomes.pop(current, []), wanted)
+        current = self._sessions[-1]
+        room = self._executor.room()
+        current.update(self._outcomes.pop(current, []), self._wanted(room + prefetch), self._wanted(room))
         while self._outcomes:
             session, outcomes = self._outcomes.popitem()
-            session.update(outcomes, 0)
+            session.update(outcomes)
 
-    def _wanted(self) -> int:
-        wanted = self._executor.room() + self._prefetch
+    def _wanted(self, room: int) -> int:
         if limit := self._settings.max_tasks:
-            wanted = min(wanted, limit - self._started - len(self._blocked))
+            room = min(room, limit - self._started - len(self._blocked))
             if self._started >= limit and not self._blocked and not self._active():
                 self.reached_max_tasks = self._stopping = True
-        return wanted - len(self._queued)
+        return room - len(self._queued)
 
     def _tick(self, time: float) -> None:
         elapsed, self._ticked_at = time - self._ticked_at, time
         if elapsed > STALL:
             self._stalled_at = time
-        self._rate = rate = (self._rate + self._finished / elapsed) / 2
-        self._finished = 0
-        # Without a second process, starts are reported when tasks are leased, so none may wait.
-        allowed = self._settings.prefetch and (self._executor.supervised or self._helper is not None)
-        self._prefetch = min(int(rate * PREFETCH_WINDOW), MAX_PREFETCH) if allowed and rate >= PREFETCH_MIN_RATE else 0
         for lease in self._active():
             if time >= lease.deadline:
                 lease.deadline = math.inf
                 self._request_stop(lease, "timeout")
             elif time >= lease.stuck_at:
                 self._abandon(lease)
+        self._executor.tick(self._stopping)
+
+    def _return_overdue(self, time: float) -> None:
+        """Return the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order."""
+        self._review_at = math.inf
+        returned = False
         for _ in range(len(self._queued)):
             lease = self._queued.popleft()
-            # The timeout runs from the lease, not from the start.
-            if time - lease.received_at > min(MAX_QUEUED, lease.timeout / 10):
-                self._finish(lease, released=True)
+            if self._pace.patience(lease, time) <= 0 or (returned and lease.can_undo):
+                returned = True
+                self._pace.reset()
+                self._release(lease)
             else:
-                self._queued.append(lease)
-        self._executor.tick(self._stopping)
+                self._enqueue(lease, time)
+
+    def _enqueue(self, lease: Lease, time: float) -> None:
+        self._queued.append(lease)
+        wait = max(self._pace.patience(lease, time), MIN_REVIEW)
+        self._review_at = min(self._review_at, time + wait)
 
     def _dispatch(self, time: float) -> None:
         blocked, self._blocked = self._blocked, []
@@ -253,11 +266,14 @@ class Dispatcher:
         # A cluster that starts from copied directories issues tokens again. A released task returns with another one.
         if (holder := self._executor.holder(lease.token)) is not None:
             self.on_revoked(holder, "lease_lost")
-        if holder or lease.reissued or self._stopping or lease.requested_at < self._stalled_at:
-            self._finish(lease, released=True)
+            lease.reissued = True
+        if lease.reissued or self._stopping or lease.requested_at < self._stalled_at:
+            self._release(lease)
         elif earlier is None and self._executor.start(lease):
             self._running[lease.task_id] = lease
             self._started += 1
+            self._pace.start(lease, time)
+            lease.dispatched = True
             lease.session.mark_started(lease)
             return True
         elif earlier and not self._executor.supervised and time > earlier.stuck_at + self._settings.grace_period + STOP_WAIT:
@@ -269,6 +285,12 @@ class Dispatcher:
         else:
             self._blocked.append(lease)
         return False
+
+    def _release(self, lease: Lease) -> None:
+        if lease.can_undo:
+            self._finish(lease, released=True, unstarted=True)
+        else:
+            self._finish(lease, released=True)
 
     def _finish(self, lease: Lease, **result: object) -> None:
         self._send(lease, lease.outcome(**result))
@@ -297,14 +319,15 @@ class Dispatcher:
         problem = {"cancelled": "the task was cancelled", "lease_lost": "the lease was lost"}.get(lease.cause)
         problem = f"{problem or f'the attempt timed out after {lease.timeout:g} s'} and the handler did not stop"
         self._executor.abandon(lease, problem)
+        self._pace.finish(lease, now())
         self._finish(lease, failed={"message": problem})
 
     # Events of the executor
 
     def on_outcome(self, lease: Lease, outcome: Message) -> None:
-        """Handle the end of a handler."""
+        """Handle the end of a handler. A `Runner` adds its duration to the outcome, as `took`."""
         self.detach(lease)
-        self._finished += 1
+        self._pace.finish(lease, now(), outcome.pop("took", None))
         self._send(lease, outcome)
         if "hold_key" in outcome:
             self._release_key(lease.key)
@@ -314,7 +337,7 @@ class Dispatcher:
         queued, self._queued = self._queued, deque()
         for lease in queued:
             if lease.key == key:
-                self._finish(lease, released=True)
+                self._release(lease)
             else:
                 self._queued.append(lease)
 
@@ -351,6 +374,7 @@ class Dispatcher:
             if not lease.cause:
                 del self._running[lease.task_id]
                 self._started -= 1
+                self._pace.finish(lease, now())
                 lease.isolate = True
                 lease.message |= {"journal": {"more": True}, "restarted": True}  # the handler may have recorded steps
                 self._blocked.append(lease)
@@ -372,17 +396,19 @@ class Dispatcher:
 
     def on_leases(self, session: Session, leases: list[Lease]) -> None:
         session.seen += len(leases)
-        if self._suspects:
-            for lease in leases:
-                lease.isolate |= lease.task_id in self._suspects
-        self._queued += leases
+        time = now()
+        handler_time = self._pace.handler_time(time)
+        for lease in leases:
+            lease.isolate |= lease.task_id in self._suspects
+            lease.handler_time = handler_time
+            self._enqueue(lease, time)
 
     def on_lost_contact(self, lease: Lease) -> None:
         if self._running.get(lease.task_id) is lease:
             lease.given_up |= not lease.finished
             self._request_stop(lease, "lease_lost")
         else:
-            self._finish(lease, released=True)
+            self._release(lease)
 
     def on_revoked(self, lease: Lease, cause: str) -> None:
         if cause == "lease_lost":  # its token may now belong to another lease
@@ -390,7 +416,7 @@ class Dispatcher:
         if self._running.get(lease.task_id) is lease:
             self._request_stop(lease, cause)
         else:
-            self._finish(lease, released=True)
+            self._release(lease)
 
     def on_cancelling(self, lease: Lease) -> None:
         if self._running.get(lease.task_id) is lease:

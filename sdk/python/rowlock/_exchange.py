@@ -120,7 +120,7 @@ class Exchange:
             elif "suspended" in o:
                 verb, body = "suspend", {"suspension": o["suspended"]}
             else:
-                verb, body = "release", {}
+                verb, body = "release", {"unstarted": True} if "unstarted" in o else {}
             try:
                 self.call(f"/v1/tasks/{o['task_id']}:{verb}", {"token": o["token"], **body})
             except Exception as e:

@@ -38,6 +38,9 @@ class InProcessExecutor:
     def attach(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
 
+    def slots(self) -> int:
+        return self._settings.concurrency
+
     def room(self) -> int:
         return self._settings.concurrency - len(self._leases) + len(self.stuck)
 

@@ -202,10 +202,13 @@ class ProcessPool:
                 if child.state == "ready":
                     child.messages.append(("announce",))
 
+    def slots(self) -> int:
+        return self._size * self._concurrency
+
     def room(self) -> int:
         limit = min(self._max_tasks_per_child, self.quota)
         free = sum(min(self._concurrency - len(c.leases), limit - c.accepted) for c in self._shared())
-        return int(min(free, self._size * self._concurrency - self._active))
+        return int(min(free, self.slots() - self._active))
 
     def _shared(self) -> list[_Child]:
         return [c for c in self._children if c.state == "ready" and not c.isolated]
@@ -215,7 +218,7 @@ class ProcessPool:
         return None if child is None else child.leases[token]
 
     def start(self, lease: Lease) -> bool:
-        if self._active >= self._size * self._concurrency:
+        if self._active >= self.slots():
             return False
         child = self._isolated_child() if lease.isolate and self._concurrency > 1 else self._least_busy()
         if child is None:

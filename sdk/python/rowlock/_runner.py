@@ -26,7 +26,7 @@ from rowlock._threads import AsyncThread, ThreadPool
 from rowlock.client import Client
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware, Outcome
-from rowlock.running import RunningTask
+from rowlock.running import RunningTask, now
 from rowlock.tasks import Task
 
 log = logging.getLogger("rowlock.worker")
@@ -251,19 +251,21 @@ class Runner:
         self._on_progress(token, percent, _text.truncate(str(message), MAX_PROGRESS))
 
     def _run(self, task: Task[..., Any, Any] | None, attempt: Attempt) -> Message:
+        began = now()
         running = attempt.running
         if task is None:
             end = Outcome("snoozed", delay=wait_for_worker(running, f"with a handler for the kind {running.kind!r}"))
         else:
             end = attempt.run(task, self._async)
-        return attempt.context.run(self._conclude, running, end)
+        return attempt.context.run(self._conclude, running, end, began)
 
     async def _run_async(self, task: Task[..., Any, Any], attempt: Attempt) -> None:
+        began = now()
         end = await attempt.run_async(task)
         if end.state in ("completed", "suspended") and not self._store.codec_may_block:
-            self._on_outcome(self._conclude(attempt.running, end))
+            self._on_outcome(self._conclude(attempt.running, end, began))
         else:  # log handlers may block
-            self._threads.submit(attempt.context.run, self._conclude, attempt.running, end, then=self._on_outcome)
+            self._threads.submit(attempt.context.run, self._conclude, attempt.running, end, began, then=self._on_outcome)
 
     def _decrypt(self, subject: str, data: bytes) -> bytes:
         plain = self._app.client.codec.decode(subject, data)
@@ -271,7 +273,7 @@ class Runner:
             raise errors.Permanent("this worker takes encrypted tasks only")
         return plain
 
-    def _conclude(self, running: RunningTask, end: Outcome) -> Message:
+    def _conclude(self, running: RunningTask, end: Outcome, began: float) -> Message:
         state = control(running)
         if state.interrupted and not state.abandoned and end.state != "suspended":
             end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
@@ -303,7 +305,7 @@ class Runner:
         if self._output is not None:
             self._output.end(running)
         del self._attempts[str(running.token)]
-        return {"task_id": running.id, "token": str(running.token), **result}
+        return {"task_id": running.id, "token": str(running.token), "took": now() - began, **result}
 
     def _pass_earlier_errors(self, running: RunningTask) -> None:
         if (receive := control(running).on_earlier_errors) is not None:

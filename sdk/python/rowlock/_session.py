@@ -28,6 +28,7 @@ BUSY_HEARTBEAT = 1.0  # longest interval while leases are held, because cancella
 MIN_HEARTBEAT = 0.1  # shortest interval
 MAX_BATCH = 1000  # tasks or outcomes per request
 MAX_BATCH_BYTES = 768 << 10  # below nginx's default limit
+UNSTARTED_LEVEL = 11  # below this feature level, a server may refuse an outcome with `unstarted`
 
 _CAUSES = {"cancelled": "cancelled", "timeout": "timeout", "reset": "lease_lost"}
 
@@ -47,8 +48,13 @@ class Lease:
     isolate: bool
     """It may have crashed a process, so it runs in one of its own."""
     reissued: bool = False
-    """The session held another lease with this token when it arrived."""
+    """The worker has held another lease with this token."""
+    handler_time: float = 0.0
+    """`Pace.handler_time` when it arrived."""
     started: bool = False
+    """Heartbeats report it as started, possibly in advance."""
+    dispatched: bool = False
+    """It was passed to the executor, so its handler may have run."""
     cause: str = ""
     """Why the handler was asked to stop."""
     stuck_at: float = math.inf
@@ -64,6 +70,12 @@ class Lease:
     def outcome(self, **result: object) -> Message:
         """Return an outcome message for this lease."""
         return {"task_id": self.task_id, "token": self.token, **result}
+
+    @property
+    def can_undo(self) -> bool:
+        """Whether it may be released as unstarted."""
+        level: int = self.message.get("feature_level", 0)
+        return level >= UNSTARTED_LEVEL and not self.dispatched and not self.reissued
 
     @property
     def key(self) -> tuple[str, str]:
@@ -142,6 +154,8 @@ class Session:
         self._outbox: list[tuple[Lease, Message]] = []
         self._sending = 0  # outcomes in flight
         self._limit = 0  # total number of leases that the listener has asked for
+        self._poll_limit = 0  # the same without prefetch
+        self._received = 0  # leases
         self._claimed = 0  # leases received, plus those that requests in flight may return
         self._polling = False
         self._leasing = True
@@ -163,13 +177,18 @@ class Session:
 
     # Called on the loop
 
-    def update(self, outcomes: list[tuple[Lease, Message]], wanted: int) -> None:
-        """Queue outcomes, and ask for `wanted` leases beyond those that the listener has seen."""
+    def update(self, outcomes: list[tuple[Lease, Message]], wanted: int = 0, startable: int = 0) -> None:
+        """Queue outcomes, and ask for `wanted` leases beyond those that the listener has seen, of which `startable` have a slot.
+
+        A long poll asks only for the latter. It cannot be lowered later, so it would get returned tasks straight back.
+        """
         limit = self.seen + wanted
-        if outcomes or limit != self._limit:
+        poll_limit = self.seen + startable
+        if outcomes or limit != self._limit or poll_limit != self._poll_limit:
             with self._changed:
                 self._outbox += outcomes
                 self._limit = limit
+                self._poll_limit = poll_limit
                 self._changed.notify()
 
     def mark_started(self, lease: Lease) -> None:
@@ -192,6 +211,12 @@ class Session:
         """The number of outcomes that the servers have not acknowledged."""
         with self._changed:
             return 0 if self.closed else len(self._outbox) + self._sending
+
+    @property
+    def has_unseen(self) -> bool:
+        """Whether leases are on their way to the listener."""
+        with self._changed:
+            return self._received > self.seen
 
     def stop_leasing(self) -> None:
         """Lease no more tasks."""
@@ -278,6 +303,7 @@ class Session:
         finally:
             with self._changed:
                 self._claimed -= max_tasks - len(leases)
+                self._received += len(leases)
                 self._sending -= len(batch)
                 self._polling &= bool(batch)
         if leases or not self._leasing:  # a stopping worker waits for its acknowledgements
@@ -286,7 +312,8 @@ class Session:
     def _next_request(self) -> tuple[list[tuple[Lease, Message]], int] | None:
         with self._changed:
             while not self.closed:
-                max_tasks = min(max(self._limit - self._claimed, 0), MAX_BATCH) if self._leasing else 0
+                limit = self._limit if self._outbox else self._poll_limit
+                max_tasks = min(max(limit - self._claimed, 0), MAX_BATCH) if self._leasing else 0
                 if self._outbox or (max_tasks and not self._polling):
                     count = size = 0
                     for _, outcome in self._outbox[:MAX_BATCH]:

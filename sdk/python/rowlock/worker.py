@@ -83,7 +83,7 @@ class Worker:
         - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before `Stopped` is raised in it.
         - `cleanup_timeout`: how long it may then clean up. Default: 2 s in a supervised process, otherwise the grace period.
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
-        - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
+        - `prefetch`: lease about 20 ms of work in advance while handlers average under 5 ms.
         - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
         - `step_as_run`: treat every call of the deprecated `steps.step` as one of `steps.run`.
         """

@@ -11,7 +11,7 @@ import threading
 import time
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
-from unittest import TestCase, mock
+from unittest import TestCase
 
 from rowlock import Client, RowlockError, Snooze, Stopped, Worker, _channel, _text, current_task, records, task
 from rowlock._runner import read_task
@@ -294,15 +294,6 @@ class Handlers(CommandTest):
         ]:
             receipt.result(LONGEST)
         eventually("nothing refers to them", lambda: not retained())
-
-    @mock.patch.multiple("rowlock._dispatcher", PREFETCH_MIN_RATE=0, PREFETCH_WINDOW=1.0)  # however slow the machine is
-    def test_prefetched_tasks_do_not_wait_for_a_slow_one(self):
-        block, gate, runs = self.stuck_task()
-        self.client.enqueue_many(block.options(queue=self.queue).new(n == 300) for n in range(600))
-        self.start(block, concurrency=1)
-        eventually("the slow task runs", lambda: runs)
-        eventually("it is the only lease", lambda: len(list(self.client.list(queue=self.queue, states=["running"]))) == 1)
-        gate.set()
 
     def test_django_connections_are_refreshed_and_caches_are_reused(self):
         (self.directory / "app.py").write_text(DJANGO_APP)

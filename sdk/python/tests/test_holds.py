@@ -222,13 +222,13 @@ class OnAServer(Rules, CommandTest):
         same, other = self.add(succeed, "acme"), self.add(succeed, "other")
         worker = Worker([in_thread, succeed], self.client, queues=[self.queue], concurrency=1, heartbeat_process=False)
 
-        def wanted(dispatcher: Any) -> int:
+        def wanted(dispatcher: Any, _room: int) -> int:
             """Lease all three tasks with the first request, and stop when none is left in the worker."""
             if dispatcher._sessions[-1].seen and not (dispatcher._queued or dispatcher._running):
                 worker.stop()
             return 0 if dispatcher._sessions[-1].seen else 3
 
-        with mock.patch.multiple(_dispatcher, MAX_QUEUED=math.inf, STALL=math.inf):  # noqa: SIM117
+        with mock.patch.multiple(_dispatcher, MIN_REVIEW=math.inf, STALL=math.inf):  # noqa: SIM117
             with mock.patch.object(_dispatcher.Dispatcher, "_wanted", wanted):
                 worker.run()
         self.assertEqual(self.states(same, other), [("pending", 0), ("completed", 1)])
