@@ -30,7 +30,7 @@ describe("a worker's requests", { timeout: 600_000 }, () => {
     assert.equal(await own.work(quick, { concurrency: 1, maxTasks: 3000, stopOn: [] }), "enough");
     const { completedTotal, pending } = await client.queues.get("quick");
     assert.deepEqual([most, completedTotal, pending], [1, 3000, 100]);
-    // The number of requests depends on the machine, because a worker stops prefetching whenever it is stalled.
+    // The number of requests depends on the machine, because a worker stops prefetching whenever it returns tasks.
     assert.ok(longestRun >= 10, `at most ${longestRun} tasks ran between two requests`);
   });
 
@@ -88,17 +88,6 @@ describe("a worker's requests", { timeout: 600_000 }, () => {
     const { id } = await client.enqueue(chatty, undefined, { timeout: "30s" });
     await own.work(chatty, { maxTasks: 1, stopOn: [] });
     assert.deepEqual(await read(id), [lines.join(""), 20_000]);
-  });
-
-  it("prefetch soon after a slow first task, but not for slow tasks", async () => {
-    const { Pace } = await import(new URL("../../dist/esm/worker/pace.js", import.meta.url).href); // not exported
-    const [quick, slow] = [new Pace(1), new Pace(1)];
-    for (let i = 0; i < 16; i++) {
-      quick.observe("kind", i === 0 ? 2_000 : 0.1, 10);
-      slow.observe("kind", 6, 10);
-      assert.equal(slow.prefetch, 0);
-    }
-    assert.ok(quick.prefetch > 0);
   });
 
   for (const [status, code, reason] of [

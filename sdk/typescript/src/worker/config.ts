@@ -20,7 +20,7 @@ export interface WorkerConfig {
   maxRunning?: Readonly<Record<string, number>> | undefined;
   /** How many handlers run at once, 1 to 1,000. Default: 16. */
   concurrency?: number | undefined;
-  /** How many tasks to lease in advance, 0 to 1,000. Default: adaptive, and 0 for handlers that take 5 ms or longer. */
+  /** How many tasks to lease in advance, 0 to 1,000. Default: about 20 ms of work, and none if handlers average 5 ms or more. */
   prefetch?: number | undefined;
   /** The name that operators see. Default: the host name and process ID. */
   name?: string | undefined;

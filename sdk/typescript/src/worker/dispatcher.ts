@@ -20,8 +20,8 @@ export interface DispatcherOwner {
 
 /** A handler that is still running this long after its timeout is stuck, in milliseconds. */
 const STUCK_AFTER = 1_000;
-/** Prefetched tasks are released after waiting this long for a slot, or a tenth of their timeout. */
-const MAX_QUEUE_TIME = 1_000;
+/** The least time until the prefetched tasks are checked again. */
+const MIN_REVIEW = 2;
 /** Handlers that never wait for I/O yield to the event loop this often, so that requests overlap with them. */
 const TIME_SLICE = 2;
 /** The server allows a session 4,096 leases. */
@@ -44,7 +44,9 @@ export class Dispatcher {
   readonly #parked = new Map<string, Lease>();
   /** Prefetched leases, oldest first. Those with an outcome are skipped. */
   #queue: Lease[] = [];
-  #queueTimer: NodeJS.Timeout | undefined;
+  /** When a prefetched task may be overdue. */
+  #reviewAt = Number.POSITIVE_INFINITY;
+  #reviewTimer: NodeJS.Timeout | undefined;
   #sliceStart: number | undefined;
   #closed = false;
 
@@ -63,26 +65,27 @@ export class Dispatcher {
   }
 
   /** Returns how many more tasks to lease. */
-  room(session: Session): number {
+  room(session: Session, isPoll: boolean): number {
     if (this.#closed) return 0;
     const capacity = this.settings.concurrency + (session.isPipelined ? this.#pace.prefetch : 0);
-    const free = Math.min(capacity - this.running.size, this.remaining) - this.#queue.length;
+    // A long poll cannot be lowered later, so with automatic prefetch it would get returned tasks straight back.
+    const wanted = isPoll && this.settings.prefetch === undefined ? this.settings.concurrency : capacity;
+    const free = Math.min(wanted - this.running.size, this.remaining) - this.#queue.length;
     // Finished tasks free their slots before their outcomes are recorded, but only so many may pile up.
     return Math.min(free, Math.min(3 * capacity + this.#parked.size, MAX_HELD) - session.leases.size);
   }
 
   accept(leases: Lease[]): void {
+    const now = performance.now();
     for (const lease of leases) {
       if (lease.outcome) continue;
       // The server would accept the writes of an earlier attempt that still runs under this token.
-      const isReissued = this.#active.get(lease.given.id) === lease.given.token;
-      if (this.#closed || lease.stopped || isReissued) lease.session.finish(lease, RELEASED);
-      else this.#queue.push(lease);
+      lease.isReissued ||= this.#active.get(lease.given.id) === lease.given.token;
+      lease.handlerTime = this.#pace.handlerTime(now);
+      if (this.#closed || lease.stopped || lease.isReissued) lease.session.finish(lease, RELEASED);
+      else this.#enqueue(lease, now);
     }
     this.#dispatch();
-    // The oldest waiting task keeps its timer; only a shorter timeout needs an earlier one.
-    const wait = Math.min(...leases.map((l) => l.timeout / 10 || MAX_QUEUE_TIME), MAX_QUEUE_TIME);
-    if (wait < MAX_QUEUE_TIME || !this.#queueTimer) this.#releaseOverdue();
   }
 
   /** Tells a lease's handler to stop. A lease that is still waiting is released. */
@@ -96,14 +99,14 @@ export class Dispatcher {
   /** Starts no more tasks, and releases the waiting ones. */
   close(): void {
     this.#closed = true;
-    clearTimeout(this.#queueTimer);
+    clearTimeout(this.#reviewTimer);
     for (const lease of [...this.#queue.splice(0), ...this.#parked.values()]) this.stop(lease, "shutdown");
   }
 
   /** Frees the slot of a handler that does not return, and reports an outcome in its place. */
   abandon(lease: Lease, outcome: Settled): void {
     clearTimeout(this.running.get(lease));
-    this.running.delete(lease);
+    if (this.running.delete(lease)) this.#pace.finish(lease, performance.now());
     lease.session.finish(lease, outcome);
     this.owner.freed();
   }
@@ -127,25 +130,38 @@ export class Dispatcher {
     }
   }
 
-  /** Releases prefetched tasks that have waited too long: their timeouts are running, and other workers may be idle. */
-  #releaseOverdue(): void {
-    clearTimeout(this.#queueTimer);
-    this.#queueTimer = undefined;
+  /** Whether one more task could start beside the running and queued ones. */
+  get #hasFreeSlot(): boolean {
+    return this.running.size + this.#queue.length < this.settings.concurrency;
+  }
+
+  /** Makes a lease wait for a slot, and schedules its review if none is free. */
+  #enqueue(lease: Lease, now: number): void {
+    const wait = Math.max(this.#pace.patience(lease, now), MIN_REVIEW);
+    if (!this.#hasFreeSlot && now + wait < this.#reviewAt) {
+      this.#reviewAt = now + wait;
+      clearTimeout(this.#reviewTimer);
+      this.#reviewTimer = setTimeout(() => this.#returnOverdue(), Math.ceil(wait));
+    }
+    this.#queue.push(lease);
+  }
+
+  /** Returns the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order. */
+  #returnOverdue(): void {
     const now = performance.now();
-    const free = this.settings.concurrency - this.running.size;
-    let next = MAX_QUEUE_TIME;
-    this.#queue = this.#queue.filter((lease, i) => {
-      const left = lease.receivedAt + Math.min(lease.timeout / 10 || MAX_QUEUE_TIME, MAX_QUEUE_TIME) - now;
-      if (lease.outcome) return false;
-      if (left > 0 || i < free) {
-        next = Math.min(next, Math.max(left, TIME_SLICE));
-        return true;
+    this.#reviewAt = Number.POSITIVE_INFINITY;
+    let returned = false;
+    for (const lease of this.#queue.splice(0)) {
+      if (lease.outcome) continue;
+      const isOverdue = !this.#hasFreeSlot && this.#pace.patience(lease, now) <= 0;
+      if (isOverdue || (returned && lease.canUndo)) {
+        returned = true;
+        this.#pace.reset();
+        lease.session.finish(lease, RELEASED);
+      } else {
+        this.#enqueue(lease, now);
       }
-      this.#pace.stall();
-      lease.session.finish(lease, RELEASED);
-      return false;
-    });
-    if (this.#queue.length > 0) this.#queueTimer = setTimeout(() => this.#releaseOverdue(), next);
+    }
   }
 
   /** Holds a lease without running it, which also keeps other workers from running the task. Its timeout still applies. */
@@ -178,16 +194,13 @@ export class Dispatcher {
       this.#returned(lease, lease.stopped === "timeout" ? timedOut(lease, "the handler had not started") : RELEASED);
       return;
     }
-    const began = performance.now();
-    lease.ran = true;
-    void this.owner.execute(lease).then((outcome) => {
-      this.#pace.observe(lease.given.kind, performance.now() - began, lease.given.payload?.length ?? 0);
-      this.#returned(lease, outcome, confirmed || !this.#pace.isQuick(lease.given.kind));
-    });
+    this.#pace.start(lease, performance.now());
+    void this.owner.execute(lease).then((outcome) => this.#returned(lease, outcome, confirmed));
   }
 
-  /** With `sendFirst`, the outcome is sent before the next task starts, so that a crash neither loses it nor counts against its task. */
-  #returned(lease: Lease, outcome: Settled, sendFirst = false): void {
+  #returned(lease: Lease, outcome: Settled, confirmed = false): void {
+    // The handler may have blocked the event loop, and with it the timer.
+    if (performance.now() >= this.#reviewAt) this.#returnOverdue();
     this.#active.delete(lease.given.id);
     if (this.running.has(lease)) this.abandon(lease, outcome);
     else if (this.stuck.delete(lease)) this.owner.stuck(lease, false);
@@ -195,6 +208,8 @@ export class Dispatcher {
     // Part of the parked attempt's timeout is used up, so it is released and leased again.
     const parked = this.#parked.get(lease.given.id);
     if (parked) this.stop(parked, "superseded");
+    // The outcome is then sent before the next task starts, so that a crash neither loses it nor counts against its task.
+    const sendFirst = confirmed || !this.#pace.isQuick(lease.given.kind);
     if (sendFirst && this.#queue.length > 0) setImmediate(() => this.#dispatch());
     else this.#dispatch();
   }

@@ -7,7 +7,7 @@ import type { Caller } from "../link.js";
 import type { Suspension } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
-/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides the last three. */
+/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides the last four. */
 export interface ApiOutcome {
   task_id: string;
   token: string;
@@ -17,6 +17,7 @@ export interface ApiOutcome {
   released?: boolean;
   crashed?: string;
   suspended?: Suspension;
+  unstarted?: boolean | undefined;
   hold_key?: { reason: string };
   used_steps?: boolean;
   missed_steps?: string[];
@@ -157,6 +158,6 @@ function separateRequest(o: ApiOutcome): [verb: string, body: object] {
   if (o.completed !== undefined) return ["complete", { result: o.completed, missed_steps: o.missed_steps }];
   if (o.snoozed_seconds !== undefined) return ["snooze", { delay_seconds: o.snoozed_seconds, hold_key: o.hold_key }];
   if (o.suspended) return ["suspend", { suspension: o.suspended, missed_steps: o.missed_steps }];
-  if (o.released) return ["release", {}];
+  if (o.released) return ["release", { unstarted: o.unstarted }];
   return ["fail", { failure: o.failed ?? { message: o.crashed } }];
 }

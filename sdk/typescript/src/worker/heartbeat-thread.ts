@@ -137,7 +137,12 @@ function returnWaitingLeases(): void {
   for (const lease of waiting) lease.revoked = true;
   tell({ revoked: waiting.map(({ token, ticket }) => ({ token, reason: "returned", ticket })) });
   for (let i = 0; i < waiting.length; i += 1000) {
-    const outcomes = waiting.slice(i, i + 1000).map((l) => ({ task_id: l.taskId, token: l.token, released: true }));
+    const outcomes = waiting.slice(i, i + 1000).map((l) => ({
+      task_id: l.taskId,
+      token: l.token,
+      released: true,
+      unstarted: l.canUndo || undefined,
+    }));
     exchange.send({ outcomes }).catch(() => {}); // the server also releases leases that heartbeats omit
   }
 }

@@ -6,12 +6,18 @@ import type { Session } from "./session.js";
 
 /** Below this feature level, a server may refuse an outcome with `hold_key`. */
 const HOLDS_LEVEL = 9;
+/** The same for `unstarted`. */
+const UNSTARTED_LEVEL = 11;
 
 /** A task that the worker holds, from its receipt until the server has acknowledged or refused its outcome. */
 export class Lease {
   readonly receivedAt = performance.now();
-  /** Whether its handler has been called. */
-  ran = false;
+  /** `Pace.handlerTime` when it arrived. */
+  handlerTime = 0;
+  /** When its handler was called, by `performance.now`. */
+  began: number | undefined;
+  /** Whether the worker has held another lease with its token. */
+  isReissued = false;
   /** What the handler was given; undefined before the payload is decoded. */
   task: RunningTask | undefined;
   /** Why the handler was told to stop. */
@@ -37,6 +43,16 @@ export class Lease {
     /** Its entry in the `LeaseBoard`. */
     readonly ticket: number,
   ) {}
+
+  /** Whether its handler has been called. */
+  get ran(): boolean {
+    return this.began !== undefined;
+  }
+
+  /** Whether it may be released as unstarted. */
+  get canUndo(): boolean {
+    return (this.given.feature_level ?? 0) >= UNSTARTED_LEVEL && !this.ran && !this.isReissued;
+  }
 
   /** The attempt's timeout in milliseconds, counted from the lease; 0 is none. */
   get timeout(): number {

@@ -10,6 +10,8 @@ export interface HeldLease {
   ticket: number;
   /** When the attempt times out, by the wall clock. */
   deadline: number;
+  /** Whether it may be released as unstarted while it waits. */
+  canUndo: boolean;
 }
 
 export interface ThreadData {

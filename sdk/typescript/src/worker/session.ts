@@ -19,8 +19,8 @@ import type { LeasedTask } from "./running.js";
 /** The worker, as its session sees it. */
 export interface SessionOwner {
   readonly board: LeaseBoard;
-  /** How many more tasks it wants. */
-  room(): number;
+  /** How many more tasks it wants, from a long poll or from another request. */
+  room(isPoll: boolean): number;
   /** Reports whether the event loop has been blocked for seconds since a time of `performance.now`. */
   stalledSince(time: number): boolean;
   accept(leases: Lease[]): void;
@@ -187,15 +187,15 @@ export class Session {
     };
     if (started.length > 0) void this.#send({ started }, together ? this.#takeOutcomes() : []).then(confirmed);
     while (this.#outcomes.length > 0 && this.#inFlight < MAX_IN_FLIGHT) {
-      void this.#send({ maxTasks: this.#room() }, this.#takeOutcomes());
+      void this.#send({ maxTasks: this.#room(false) }, this.#takeOutcomes());
     }
     if (this.#inFlight > 0 || this.#pollInFlight || this.#polling.signal.aborted) return;
-    const maxTasks = this.#room();
+    const maxTasks = this.#room(true);
     if (maxTasks > 0) void this.#send({ maxTasks, poll: this.#polling.signal }, []);
   }
 
-  #room(): number {
-    return Math.min(Math.max(this.owner.room() - this.#requested, 0), MAX_TASKS);
+  #room(isPoll: boolean): number {
+    return Math.min(Math.max(this.owner.room(isPoll) - this.#requested, 0), MAX_TASKS);
   }
 
   #takeOutcomes(): Lease[] {
@@ -219,9 +219,10 @@ export class Session {
       if (RowlockError.is(e) && e.reason === "unknown_session") this.#end("the session has expired or was evicted");
       else if (!poll?.aborted) this.#end(messageOf(e), e as Error);
     }
+    // The new leases come first, because a stopping worker closes the session as soon as it holds none.
+    const leases = this.isOpen ? this.#hold(response?.tasks ?? []) : [];
     this.#settle(finished, response?.refused);
     if (response?.drain) this.owner.drain();
-    const leases = this.isOpen ? this.#hold(response?.tasks ?? []) : [];
     // While the event loop was blocked, no heartbeat listed these leases, so the server may have given them to another worker.
     if (leases.length > 0 && this.owner.stalledSince(sentAt)) {
       const gone = await this.heartbeats.confirm();
@@ -244,10 +245,12 @@ export class Session {
       if (earlier) {
         // A cluster that starts from copied directories issues tokens again. The new lease is released, and returns with another token.
         this.owner.stop(earlier, "lease_lost");
+        lease.isReissued = true;
         lease.stop("superseded");
       }
       this.leases.set(given.token, lease);
-      return { taskId: given.id, token: given.token, ticket, deadline: now + (timeout || Number.POSITIVE_INFINITY) };
+      const deadline = now + (timeout || Number.POSITIVE_INFINITY);
+      return { taskId: given.id, token: given.token, ticket, deadline, canUndo: lease.canUndo };
     });
     this.heartbeats.post({ hold });
     return leases;
@@ -346,6 +349,7 @@ function apiOutcome(lease: Lease): ApiOutcome {
   const outcome = apiResult(lease);
   const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
   if (lease.hasStartedStep && isReported) outcome.used_steps = true;
+  if (outcome.released && lease.canUndo) outcome.unstarted = true;
   if (lease.keyHold) outcome.hold_key = { reason: truncate(lease.keyHold.reason, MAX_HOLD_REASON) };
   const missed = lease.outcome?.missed;
   if (missed?.length && (lease.given.feature_level ?? 0) >= DEPLOYS_LEVEL)

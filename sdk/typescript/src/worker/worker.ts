@@ -257,7 +257,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const { signal } = this.#ending;
     const owner: SessionOwner = {
       board: this.#board,
-      room: () => this.#dispatcher.room(this.#session as Session),
+      room: (isPoll) => this.#dispatcher.room(this.#session as Session, isPoll),
       stalledSince: (time) => this.#stalledSince(time),
       accept: (leases) => this.#dispatcher.accept(leases),
       stop: (lease, why) => this.#dispatcher.stop(lease, why),
