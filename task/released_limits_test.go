@@ -94,6 +94,15 @@ func TestLevel9LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel10LimitsAreFrozen pins the further limits that Apply enforces in 0.8.0.
+func TestLevel10LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"expiry slack, at least":   {expirySlack(second), second},
+		"expiry slack of an hour":  {expirySlack(3600 * second), 36 * second},
+		"retrying time of one run": {longestRetrying, 47_295 * second},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 
