@@ -12,11 +12,20 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestStoredTasksResume runs order.sh, the handler that a release suspended in a wait for a signal, a sleep and a wait for children.
-// Each task must complete without running a recorded step again.
 func TestStoredTasksResume(t *testing.T) {
 	t.Parallel()
-	for _, r := range releases {
+	testTasksResume(t, releases[len(releases)-1:])
+}
+
+func TestTasksOfEarlierReleasesResume(t *testing.T) {
+	t.Parallel()
+	testTasksResume(t, releases[:len(releases)-1])
+}
+
+// testTasksResume runs order.sh, the handler that a release suspended in a wait for a signal, a sleep and a wait for children.
+// Each task must complete without running a recorded step again.
+func testTasksResume(t *testing.T, selected []release) {
+	for _, r := range selected {
 		if !r.suspended {
 			continue
 		}
@@ -57,6 +66,12 @@ func (s *stored) resumeTasks(data string) {
 	}
 	if s.holds {
 		s.resumeHeldKey()
+	}
+	if s.failures {
+		s.resumeInvites()
+	}
+	if s.enqueuer {
+		s.checkEnqueuer()
 	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")

@@ -40,6 +40,8 @@ type release struct {
 	repaired    bool     // it has a task with a patch and a step's supplied result, and its handler, refund.sh
 	pauseReason bool     // it has a schedule that was paused with a reason
 	clockIDs    bool     // its IDs and tokens have jumped to follow the clock
+	failures    bool     // it has a failure task, and a task with a failure handler
+	enqueuer    bool     // it has a token with the role enqueuer, form.token
 }
 
 var releases = []release{
@@ -62,6 +64,11 @@ var releases = []release{
 		version: "0.7.0", commit: "22d17fce", level: 9, lastIndex: 188, directories: []string{"data", "killed"},
 		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
 		holds: true, repaired: true, pauseReason: true, clockIDs: true,
+	},
+	{
+		version: "0.8.0", commit: "8138eae1", level: 10, lastIndex: 197, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true,
 	},
 }
 
