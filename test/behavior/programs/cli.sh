@@ -258,6 +258,10 @@ program_access() {
   since 0.3.0
   exits rowlock token create viewer --role viewer --out viewer
   permissions viewer
+
+  since 0.8.0
+  exits rowlock token create enqueuer --role enqueuer --out enqueuer
+  permissions enqueuer
 }
 
 program_backups() {
