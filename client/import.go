@@ -25,7 +25,9 @@ type Imported struct {
 	State State `json:"state,omitempty"`
 	// HolderID is the task that holds its unique key.
 	HolderID string `json:"holder_id,omitempty"`
-	Err      error  `json:"-" api:"-"`
+	// Warning is set if the task is a dead letter that is older than its queue's DeadLetterRetention, which will delete it.
+	Warning string `json:"warning,omitempty"`
+	Err     error  `json:"-" api:"-"`
 }
 
 func (i *Imported) complete(r *rowlockv1.ImportResult) { i.Err = fromPart(r.GetError(), i.HolderID) }
@@ -102,10 +104,12 @@ func referencedIDs(t *rowlockv1.Task) []string {
 // together with their children. If a task has fewer Steps than StepCount, complete them with Client.Steps, or it is refused.
 //
 // A task that is live or in the history is refused, so an import is safe to repeat. A task from another cluster whose ID belongs to a
-// different task gets a new ID. Import returns one Imported per task, in order, and a PartialError if any was refused.
+// different task gets a new ID. Import returns one Imported per task, in order, and a PartialError if any was refused. It logs each
+// distinct Warning to [Config].Logger.
 func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...ImportOption) ([]Imported, error) {
 	out := make([]Imported, 0, len(tasks))
 	partial := PartialError{Total: len(tasks)}
+	warned := map[string]bool{}
 	var families Families
 	for _, t := range tasks {
 		related := &rowlockv1.Task{DependsOn: t.DependsOn, RetryOf: t.RetryOf, SpawnedBy: t.SpawnedBy}
@@ -138,6 +142,10 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 			it := *convert[Imported](r)
 			if it.Err != nil {
 				partial.add(it.Err)
+			}
+			if it.Warning != "" && !warned[it.Warning] {
+				warned[it.Warning] = true
+				c.warnings.WarnContext(ctx, "imported tasks will not be kept", "reason", it.Warning)
 			}
 			out = append(out, it)
 		}

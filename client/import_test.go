@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,5 +56,33 @@ func TestDryRunReportsResultsAndImportsNothing(t *testing.T) {
 	}
 	if got, err := c.Get(ctx, ids[0]); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("after the dry run: got %+v, %v, want ErrNotFound", got, err)
+	}
+}
+
+func TestImportLogsEachWarningOnce(t *testing.T) {
+	var log strings.Builder
+	c, err := server.Connect(client.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	const queue = "import-expired"
+	if _, err := c.Queues().Set(t.Context(), queue, client.QueueSettings{DeadLetterRetention: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	var tasks []*client.TaskInfo
+	for _, id := range enqueue(t.Context(), c, queue, 2) {
+		info := readAndDelete(t, c, id)
+		info.State = client.DeadLetter
+		info.FinishedAt = time.Now().Add(-time.Hour)
+		tasks = append(tasks, info)
+	}
+	const setting = "dead_letter_retention_seconds"
+	results, err := c.Import(t.Context(), tasks)
+	if err != nil || !strings.Contains(results[1].Warning, setting) {
+		t.Errorf("got %+v, %v, want warnings that name %s", results, err, setting)
+	}
+	if strings.Count(log.String(), setting) != 1 {
+		t.Errorf("got the log %q, want one warning", log.String())
 	}
 }

@@ -233,8 +233,25 @@ func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []i
 		if err := c.prepareRelatives(k, &cmd.Tasks[i], &c.tasks[p]); err != nil {
 			return err
 		}
+		c.results[p].Warning = c.retentionWarning(v, &cmd.Tasks[i])
 	}
 	return nil
+}
+
+// retentionWarning returns a warning if t is a dead letter that has outlived its queue's retention, or "" otherwise. The text does not name
+// the task, so that clients can report it once for many.
+func (c *importCall) retentionWarning(v *raftfsm.View, t *task.ImportedTask) string {
+	if t.State != task.DeadLetter || t.DiedAt <= 0 { // without a time, its retention starts now
+		return ""
+	}
+	queue, _ := v.Queue(t.Queue)
+	retention := queue.Settings.DeadLetterRetention
+	age := max(c.now, v.Now()) - t.DiedAt
+	if retention == 0 || age < retention {
+		return ""
+	}
+	return fmt.Sprintf("queue %q deletes imported dead letters that are older than its dead letter retention: to keep them, "+
+		"raise dead_letter_retention_seconds (rowlock queue set --dead-letter-retention)", t.Queue)
 }
 
 // prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to their IDs in this cluster.
@@ -320,6 +337,9 @@ func (c *importCall) fillResults(indexes []int, proposed []task.ImportedTask, it
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Missing: r.MissingParentIds})
 		default:
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, State: item.State})
+		}
+		if r.Error != nil {
+			r.Warning = ""
 		}
 	}
 	return nil

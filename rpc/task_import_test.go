@@ -387,3 +387,42 @@ func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
 		}
 	})
 }
+
+// TestImportWarnsOfExpiredDeadLetters checks that exactly the tasks with a warning are then deleted.
+func TestImportWarnsOfExpiredDeadLetters(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		_, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "brief", Settings: &pb.QueueSettings{DeadLetterRetentionSeconds: 60}})
+		m.check(err)
+		old := timestamppb.New(time.Now().Add(-time.Minute))
+		const expired = 2 // the first tasks
+		tasks := []*pb.Task{
+			{Queue: "brief", State: pb.Task_dead_letter, FinishedAt: old},
+			{Queue: "brief", State: pb.Task_dead_letter, FinishedAt: old, OriginQueue: "q"},
+			{Queue: "q", State: pb.Task_dead_letter, FinishedAt: old, OriginQueue: "brief"},
+			{Queue: "brief", State: pb.Task_dead_letter, FinishedAt: timestamppb.Now()},
+			{Queue: "brief", State: pb.Task_dead_letter},
+			{Queue: "brief", State: pb.Task_completed, FinishedAt: old},
+		}
+		for i := range tasks {
+			tasks[i].Id = task.ID(i + 1).String()
+		}
+		for _, dryRun := range []bool{true, false, false} { // the last request is a retry
+			for i, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, Rerun: true, DryRun: dryRun, RequestId: "import"}) {
+				warned := strings.Contains(r.GetWarning(), "dead_letter_retention_seconds")
+				if r.GetError() != nil || warned != (i < expired) {
+					t.Errorf("dry run %t, task %d: got %v", dryRun, i, r)
+				}
+			}
+		}
+		if r := m.importTasks(&pb.ImportTasksRequest{Tasks: tasks[:1]})[0]; r.GetError() == nil || r.GetWarning() != "" {
+			t.Errorf("an existing task: got %v, want an error and no warning", r)
+		}
+		time.Sleep(5 * time.Second)
+		for i := range tasks {
+			_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: tasks[i].GetId()})
+			if deleted := status.Code(err) == codes.NotFound; deleted != (i < expired) {
+				t.Errorf("task %d: got %v", i, err)
+			}
+		}
+	})
+}

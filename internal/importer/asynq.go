@@ -40,6 +40,7 @@ type Asynq struct {
 	DryRun bool     // only validates the tasks, and needs no Tasks
 	Tasks  rowlockv1.TaskServiceClient
 	Done   Moved
+	Warned map[string]int // imported tasks, by the servers' warning
 }
 
 // Moved counts the tasks of an import from asynq.
@@ -87,6 +88,7 @@ func (m *Asynq) Find(ctx context.Context) (places []asynq.Place, err error) {
 
 // Move imports the tasks at places, in chunks from one queue at a time.
 func (m *Asynq) Move(ctx context.Context, places []asynq.Place, progress func(tasks int)) error {
+	m.Warned = map[string]int{}
 	for len(places) > 0 {
 		n := 1
 		for n < min(asynqChunk, len(places)) && places[n].Queue == places[0].Queue {
@@ -271,6 +273,9 @@ func (m *Asynq) importDeadLetters(ctx context.Context, dead *rowlockv1.ImportTas
 			return fmt.Errorf("task %s cannot be imported as a dead letter: %s", dead.Tasks[i].Id, r.GetError().GetMessage())
 		}
 		m.Done.DeadLetters++
+		if warning := r.GetWarning(); warning != "" {
+			m.Warned[warning]++
+		}
 	}
 	return nil
 }

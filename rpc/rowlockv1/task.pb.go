@@ -4262,7 +4262,10 @@ type ImportResult struct {
 	MissingParentIds []string `protobuf:"bytes,5,rep,name=missing_parent_ids,json=missingParentIds,proto3" json:"missing_parent_ids,omitempty"`
 	// Unset if the task was imported. The reasons are task_exists, unique_taken, has_dependants, parent_missing, dependency_failed, finished,
 	// id_out_of_range, draining, being_purged, queue_full and too_many_queues.
-	Error         *Status `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Status `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Set if the imported task is a dead letter that is older than its queue's dead_letter_retention_seconds, which will delete it. Servers
+	// before 0.9.0 leave it empty.
+	Warning       string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4337,6 +4340,13 @@ func (x *ImportResult) GetError() *Status {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *ImportResult) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // Parent identifies a task that other tasks depend on.
@@ -4825,14 +4835,15 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x13ImportTasksResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.rowlock.v1.ImportResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"\xd8\x01\n" +
+	"\t_replayed\"\xf2\x01\n" +
 	"\fImportResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12\x1b\n" +
 	"\tholder_id\x18\x03 \x01(\tR\bholderId\x12\x15\n" +
 	"\x06new_id\x18\x06 \x01(\tR\x05newId\x12,\n" +
 	"\x12missing_parent_ids\x18\x05 \x03(\tR\x10missingParentIds\x12(\n" +
-	"\x05error\x18\x04 \x01(\v2\x12.rowlock.v1.StatusR\x05error*H\n" +
+	"\x05error\x18\x04 \x01(\v2\x12.rowlock.v1.StatusR\x05error\x12\x18\n" +
+	"\awarning\x18\a \x01(\tR\awarning*H\n" +
 	"\rParentFailure\x12\x1a\n" +
 	"\x16parent_failure_default\x10\x00\x12\x0f\n" +
 	"\vdead_letter\x10\x01\x12\n" +

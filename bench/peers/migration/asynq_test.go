@@ -156,6 +156,26 @@ func TestImportAsynqCopiesEveryState(t *testing.T) {
 	}
 }
 
+func TestImportAsynqWarnsOfExpiredDeadLetters(t *testing.T) {
+	addr := startRedis(t)
+	fill(t, addr, 1)
+	inspector := asynq.NewInspector(asynq.RedisClientOpt{Addr: addr})
+	defer inspector.Close()
+	handle(t, addr, func(context.Context, *asynq.Task) error { return asynq.SkipRetry })
+	eventually.True(t, "the task has been archived for a second", func() bool {
+		info, err := inspector.GetTaskInfo("mail", "p0")
+		return err == nil && info.State == asynq.TaskStateArchived && time.Since(info.LastFailedAt) > time.Second
+	})
+	s, target := serve(t)
+	if _, err := target.Queues().Set(t.Context(), "mail", client.QueueSettings{DeadLetterRetention: time.Second}); err != nil {
+		t.Fatal(err)
+	}
+	code, _, stderr := run(t, s, "import", "asynq", "--redis", "redis://"+addr)
+	if code != 0 || !strings.Contains(stderr, "--dead-letter-retention") {
+		t.Errorf("got exit code %d and %q, want 0 and a warning that names the setting", code, stderr)
+	}
+}
+
 // TestImportAsynqWhileWorkersRun moves tasks while asynq's workers run, and kills the import several times. Each task must either run in
 // asynq or arrive in Rowlock, but not both.
 func TestImportAsynqWhileWorkersRun(t *testing.T) {

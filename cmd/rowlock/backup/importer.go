@@ -51,6 +51,7 @@ type importCounts struct {
 	example    string         // describes one renumbered task
 	skipped    map[string]int // conflicting or finished tasks, by reason
 	refused    map[string]int // rejected tasks, by reason
+	warned     map[string]int // imported tasks, by warning
 	first      *cli.ExitError // error of the first rejected task
 }
 
@@ -62,8 +63,9 @@ type importResult struct {
 	State    string `json:"state,omitempty"`
 	HolderID string `json:"holder_id,omitempty"`
 	importOrigin
-	Reason string         `json:"reason,omitempty"`
-	Error  *render.Status `json:"error,omitempty"`
+	Reason  string         `json:"reason,omitempty"`
+	Error   *render.Status `json:"error,omitempty"`
+	Warning string         `json:"warning,omitempty"`
 }
 
 // skipSupersededLines counts the tasks in a file, and makes the source skip all but the last record of each task. A task that finishes
@@ -161,7 +163,7 @@ func (i *importer) checkNoConflicts(ctx context.Context, tasks rowlockv1.TaskSer
 // sendAll sends all tasks, in batches that are limited by count and size.
 func (i *importer) sendAll(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output, dry bool) error {
 	i.known = map[string]bool{}
-	i.counts = importCounts{skipped: map[string]int{}, refused: map[string]int{}}
+	i.counts = importCounts{skipped: map[string]int{}, refused: map[string]int{}, warned: map[string]int{}}
 	i.bar = i.p.Progress(int64(i.total), "imported", "tasks")
 	i.out, i.tableOutput = cli.NewList(out, i.table), out.People()
 	defer i.bar.Stop()
@@ -222,6 +224,10 @@ func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, 
 			one.State = r.GetState().String()
 		}
 		i.counts.add(one.Line, r.GetError())
+		one.Warning = r.GetWarning()
+		if one.Warning != "" {
+			i.counts.warned[one.Warning]++
+		}
 		if one.Error == nil && one.importOrigin != (importOrigin{}) {
 			i.counts.detached++
 		}
@@ -307,6 +313,7 @@ func (i *importer) table(t *render.Table, page []importResult) {
 
 // outcome prints a summary of the import and returns the command's error. If err is not nil, it adds advice on how to resume.
 func (i *importer) outcome(ctx context.Context, err error) error {
+	render.TaskWarnings(i.p.Stderr, i.counts.warned)
 	if err != nil {
 		code, text := cli.Explain(ctx, err)
 		return cli.Exitf(code, "%s; %d of %s are known to be imported; repeat the command to resume without duplicates",

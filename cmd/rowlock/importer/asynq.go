@@ -62,6 +62,7 @@ previously active tasks, and always after an interruption.`,
 			bar := p.Progress(int64(len(places)), "moved", "tasks")
 			err := m.Move(ctx, places, bar.Add)
 			bar.Stop()
+			render.TaskWarnings(p.Stderr, m.Warned)
 			if err != nil {
 				code, text := cli.Explain(ctx, err)
 				return cli.Exitf(code, "%s; %d of %s were imported; "+
