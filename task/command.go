@@ -122,6 +122,7 @@ type NewTask struct {
 	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
 	follows    LeaseRef    // not encoded; see Follow
 	outside    bool        // a task outside one of its quotas has added it; see MarkOutside
+	templated  bool        // a schedule or batch enqueues it from a stored template; not encoded
 }
 
 // Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder

@@ -197,3 +197,31 @@ func TestFailureTasksUseTheRateThatNewTasksLeave(t *testing.T) {
 		same(t, "starts in one second", kinds, []string{"send", "failed"})
 	}
 }
+
+func TestTemplateDebouncesOnlyWithinItsQueues(t *testing.T) {
+	for _, c := range []struct {
+		level            uint32
+		holder, template string // the queues of their handlers
+		want             string // the holder's payload
+	}{
+		{11, "billing", "", "old"},
+		{11, "billing", "ops", "old"},
+		{11, "billing", "billing", "new"},
+		{11, "q", "ops", "new"},
+		{11, "", "ops", "new"},
+		{10, "billing", "", "new"},
+	} {
+		d := newDirect(t)
+		d.do(&task.RaiseFeatureLevel{Level: c.level})
+		n := task.NewTask{Queue: "q", UniqueKey: "u", UniqueMode: task.UniqueDebounce, Payload: []byte("old")}
+		n.OnFailure = task.FailureHandler{Kind: "failed", Queue: c.holder}
+		holder := d.add(n)
+		n.Payload = []byte("new")
+		n.OnFailure.Queue = c.template
+		d.do(&task.CloseBatch{ID: d.created(&task.CreateBatch{Callbacks: [3]*task.NewTask{&n}})})
+		d.checkInvariants()
+		if got, _ := d.machine().Task(holder); string(got.Payload) != c.want {
+			t.Errorf("%+v: got the payload %q", c, got.Payload)
+		}
+	}
+}

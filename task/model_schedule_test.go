@@ -316,7 +316,7 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 				gone = append(gone, h.holder)
 			}
 		case task.UniqueDebounce:
-			if owned && m.merges(m.live[h.holder], n) {
+			if owned && m.mergesTemplate(m.live[h.holder], n) {
 				return false
 			}
 		}
@@ -487,7 +487,7 @@ func (m *model) makeTask(s *modelSchedule, t modelTick) task.Item {
 	if s.Group != nil {
 		item = m.makeGroup(s, t)
 	} else {
-		item = m.enqueueOne(s.task(t))
+		item = m.enqueueTemplate(s.task(t))
 	}
 	m.leaveSchedules() // the new task may have replaced one
 	if item.Code != task.OK {

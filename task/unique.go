@@ -183,23 +183,51 @@ func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
 	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
 }
 
+// isBeyondTemplate reports whether r would pass the payload of a template to a queue that the template does not name. Its author was
+// authorized only for the queues that it names.
+func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
+	if !t.templated || m.level < levelTemplateScope {
+		return false
+	}
+	queue := first(m.coldOf(r).handler.Queue, t.Queue)
+	return queue != t.Queue && queue != t.OnFailure.Queue
+}
+
 // yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key when t is enqueued with it.
 func (m *Machine) yieldsKey(r *record, t *NewTask) bool {
-	return t.UniqueMode == UniqueDebounce && (m.inProgress(r) || m.isOtherKind(r, t))
+	return t.UniqueMode == UniqueDebounce && (m.inProgress(r) || m.isOtherKind(r, t) || m.isBeyondTemplate(r, t))
+}
+
+// DebouncedBy returns the task that would receive the payload of t, or 0.
+func (m *Machine) DebouncedBy(t *NewTask) ID {
+	q := m.queueNames[t.Queue]
+	if q == nil || t.UniqueMode != UniqueDebounce {
+		return 0
+	}
+	return m.debouncedHolder(makeUniqueKey(q.number, t.UniqueKey), t)
+}
+
+// debouncedHolder returns the live holder of a key, or 0 if there is none or it yields the key to t.
+func (m *Machine) debouncedHolder(key uniqueKey, t *NewTask) ID {
+	e, taken := m.unique[key]
+	if !taken || !m.hasKey(e.holder, key) {
+		return 0
+	}
+	if m.yieldsKey(m.tasks.at(m.index.get(e.holder)), t) {
+		return 0
+	}
+	return e.holder
 }
 
 // debounce gives the waiting holder of a key the payload and labels of t and postpones it. The holder's other options are unchanged. It
 // returns false if the key has no holder or the holder yields it.
 func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
-	e, taken := m.unique[key]
-	if !taken || !m.hasKey(e.holder, key) {
+	holder := m.debouncedHolder(key, t)
+	if holder == 0 {
 		return Item{}, false
 	}
-	s := m.index.get(e.holder)
+	s := m.index.get(holder)
 	r := m.tasks.at(s)
-	if m.yieldsKey(r, t) {
-		return Item{}, false
-	}
 	if !q.admitsPayload(r, len(t.Payload)) {
 		return Item{ID: r.id, Code: QueueFull}, true
 	}

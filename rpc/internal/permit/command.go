@@ -156,6 +156,9 @@ func (p *Permit) newTasks(refs *references, tasks []task.NewTask) error {
 		if err := p.newTask(refs, &tasks[i]); err != nil {
 			return err
 		}
+		if tasks[i].UniqueMode == task.UniqueDebounce {
+			refs.add(p.debounce(&tasks[i]))
+		}
 	}
 	return nil
 }

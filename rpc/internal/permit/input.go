@@ -9,7 +9,7 @@ import (
 
 // Choosing a task's input, or making it repeat recorded work, is equivalent to enqueueing it. The caller therefore needs the right to enqueue
 // to the queue in which the task runs. That may not be the queue through which the request reaches the task: a dead letter returns to its
-// origin, and a unique key still refers to a task that has been moved.
+// origin, and a unique key still refers to a task that has been moved. A payload also reaches the queue of the task's failure handler.
 
 // runsIn checks the queue in which a task runs. A task that does not exist is left to the handler.
 func (p *Permit) runsIn(v *raftfsm.View, id task.ID) error {
@@ -20,9 +20,27 @@ func (p *Permit) runsIn(v *raftfsm.View, id task.ID) error {
 	return err
 }
 
-// correctionTarget checks the queue in which a corrected task will run.
+// handlerQueue checks the queue in which a failure handler receives the payload of a live task.
+func (p *Permit) handlerQueue(v *raftfsm.View, id task.ID) error {
+	if queue := v.HandlerQueue(id); queue != "" && !p.Produce.covers(queue) {
+		return p.deny(p.Produce, "the queue in which a failure handler receives the payload of task "+id.String())
+	}
+	return nil
+}
+
+// debounce checks the task whose payload a new task replaces. That task keeps its own failure handler.
+func (p *Permit) debounce(t *task.NewTask) check {
+	return func(v *raftfsm.View) error { return p.handlerQueue(v, v.DebouncedBy(t)) }
+}
+
+// correctionTarget checks the queues that a corrected task and its new payload will reach.
 func (p *Permit) correctionTarget(c *task.Correct) check {
 	return func(v *raftfsm.View) error {
+		if c.SetPayload {
+			if err := p.handlerQueue(v, c.ID); err != nil {
+				return err
+			}
+		}
 		if c.Queue != "" && c.Queue != v.LiveQueue(c.ID) {
 			return p.queue(p.Produce, c.Queue)
 		}
@@ -32,7 +50,15 @@ func (p *Permit) correctionTarget(c *task.Correct) check {
 
 // input checks a task whose handler receives a value from the caller.
 func (p *Permit) input(id task.ID) check {
-	return func(v *raftfsm.View) error { return p.runsIn(v, id) }
+	return func(v *raftfsm.View) error {
+		if err := p.runsIn(v, id); err != nil {
+			return err
+		}
+		if t, _ := v.Machine.Task(id); t.Failure != nil { // a blocked failure task has not reached its queue
+			return p.handlerQueue(v, id)
+		}
+		return nil
+	}
 }
 
 // signal collects the references of a signal or message.

@@ -1,0 +1,136 @@
+package rpc
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// handlerScopes is a cluster in which tasks of the queue mail have their failure handler in the queue billing.
+type handlerScopes struct {
+	*member
+	admin  context.Context
+	narrow context.Context // an operator of mail
+	wide   context.Context // an operator of mail who may also enqueue to billing
+}
+
+func startHandlerScopes(t *testing.T) *handlerScopes {
+	group, root := startGuarded(t, 1)
+	s := &handlerScopes{member: group[0]}
+	s.admin = withToken(s.ctx(), root)
+	caller := func(name string, grants ...*pb.Grant) context.Context {
+		token, err := pb.NewAccessServiceClient(s.conn).CreateToken(s.admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
+		s.check(err)
+		return withToken(s.ctx(), token.GetSecret())
+	}
+	mail := &pb.Grant{Role: "operator", Queues: []string{"mail"}}
+	s.narrow = caller("narrow", mail)
+	s.wide = caller("wide", mail, &pb.Grant{Role: "producer", Queues: []string{"billing"}})
+	return s
+}
+
+// add enqueues a task with the payload "old" and the unique key "u".
+func (s *handlerScopes) add(ttlSeconds float64) string {
+	out, err := s.tasks.Enqueue(s.admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
+		Queue: "mail", Kind: "send", Payload: []byte("old"), UniqueKey: "u", TtlSeconds: ttlSeconds,
+		OnFailure: &pb.FailureHandler{Kind: "refund", Queue: "billing"},
+	}}})
+	s.check(err)
+	return out.GetResults()[0].GetTaskId()
+}
+
+func (s *handlerScopes) expectPayload(id, want string) {
+	s.t.Helper()
+	out, err := s.tasks.GetTask(s.admin, &pb.GetTaskRequest{Id: id})
+	s.check(err)
+	if got := string(out.GetTask().GetPayload()); got != want {
+		s.t.Errorf("got the payload %q, want %q", got, want)
+	}
+}
+
+// expectWideOnly checks that only the wide caller can give a task the payload "new".
+func (s *handlerScopes) expectWideOnly(id string, change func(context.Context) error) {
+	s.t.Helper()
+	if err := change(s.narrow); status.Code(err) != codes.PermissionDenied {
+		s.t.Errorf("got %v, want PermissionDenied", err)
+	}
+	s.expectPayload(id, "old")
+	s.check(change(s.wide))
+	s.expectPayload(id, "new")
+}
+
+func debouncedMail(kind string) *pb.NewTask {
+	return &pb.NewTask{Queue: "mail", Kind: kind, Payload: []byte("new"), UniqueKey: "u", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 60}
+}
+
+func TestEditedPayloadNeedsTheHandlersQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startHandlerScopes(t)
+		_, err := s.queues.DrainQueue(s.admin, &pb.DrainQueueRequest{Name: "billing"})
+		s.check(err)
+		dead := s.add(0.1)
+		time.Sleep(time.Second)
+		list, err := s.tasks.ListTasks(s.admin, &pb.ListTasksRequest{Queue: "mail", Kind: "refund"})
+		s.check(err)
+		blocked := list.GetTasks()[0].GetId()
+
+		_, err = pb.NewStepServiceClient(s.conn).SignalTask(s.narrow, &pb.SignalTaskRequest{TaskId: blocked, Name: "approval"})
+		if status.Code(err) != codes.PermissionDenied {
+			t.Errorf("a signal to the blocked failure task: got %v, want PermissionDenied", err)
+		}
+		s.expectWideOnly(blocked, func(ctx context.Context) error {
+			_, err := s.tasks.EditTasks(ctx, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: blocked, Payload: []byte("new")}}})
+			return err
+		})
+		s.expectWideOnly(dead, func(ctx context.Context) error {
+			_, err := s.tasks.CorrectTasks(ctx, &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("new")}}})
+			return err
+		})
+	})
+}
+
+func TestUnchangedPayloadNeedsNoHandlersQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startHandlerScopes(t)
+		dead := s.add(0.1)
+		time.Sleep(time.Second)
+		_, err := s.tasks.EditTasks(s.narrow, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: dead, Priority: new(uint32(9))}}})
+		s.check(err)
+		_, err = s.tasks.RetryTasks(s.narrow, &pb.RetryTasksRequest{Ids: []string{dead}})
+		s.check(err)
+		_, err = s.tasks.Enqueue(s.narrow, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("other")}})
+		s.check(err)
+		s.expectPayload(dead, "old")
+	})
+}
+
+func TestDebounceNeedsTheHandlersQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startHandlerScopes(t)
+		s.expectWideOnly(s.add(0), func(ctx context.Context) error {
+			_, err := s.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("send")}})
+			return err
+		})
+	})
+}
+
+func TestScheduleCannotDebounceIntoTheHandlersQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startHandlerScopes(t)
+		schedules := pb.NewScheduleServiceClient(s.conn)
+		_, err := schedules.PutSchedule(s.narrow, &pb.PutScheduleRequest{
+			Name: "s", Spec: &pb.ScheduleSpec{Expression: "@hourly"}, Task: debouncedMail("send"),
+		})
+		s.check(err)
+		holder := s.add(0)
+		fired, err := schedules.TriggerSchedule(s.narrow, &pb.TriggerScheduleRequest{Name: "s"})
+		s.check(err)
+		s.expectPayload(holder, "old")
+		s.expectPayload(fired.GetTaskId(), "new")
+	})
+}
