@@ -282,4 +282,6 @@ const (
 	levelCarriedKeys = level11
 	// levelTemplateScope: a schedule or callback debounces no task whose failure handler is in a queue that it does not name.
 	levelTemplateScope = level11
+	// levelGrownRuns: a scheduled batch's run can end with a task that joined by its unique key, and OverlapTerminate cancels added tasks.
+	levelGrownRuns = level11
 )

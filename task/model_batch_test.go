@@ -311,9 +311,12 @@ func (r random) batch() task.ID {
 	return task.ID(r.number("batch", 0, int(r.m.lastID)+1))
 }
 
+// grownRunsLevel is the feature level from which a schedule follows all the tasks that are added to its batches.
+const grownRunsLevel = 11
+
 // addedBy occasionally makes a running task add n to its own batch.
 func (r random) addedBy(n *task.NewTask) {
-	if r.m.level < task.LevelScheduleHealth || r.number("added by a member", 0, 3) < 3 {
+	if r.m.level < grownRunsLevel || r.number("added by a member", 0, 3) < 3 {
 		return
 	}
 	id := r.id("adder", task.Running)

@@ -138,7 +138,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID, merges func(*modelT
 	m.live[t.ID] = t
 	if b, ok := m.batches[n.Batch]; ok {
 		b.members = append(b.members, t)
-		if adder := m.live[n.AddedBy.ID]; adder != nil && adder.Batch == b.ID && m.level >= task.LevelScheduleHealth {
+		if adder := m.live[n.AddedBy.ID]; adder != nil && adder.Batch == b.ID {
 			t.Schedule, t.NominalTime = adder.Schedule, adder.NominalTime
 		}
 	}

@@ -2,6 +2,9 @@ package task_test
 
 import (
 	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/rowlock/rowlock/task"
 )
@@ -33,6 +36,9 @@ func (m *model) tasksOf(s *modelSchedule) []*modelTask {
 	var found []*modelTask
 	for _, id := range s.Live {
 		tasks := m.liveWhere(func(t *modelTask) bool { return t.State != task.DeadLetter && t.Schedule == s.Name && s.runOf(t) == id })
+		if b, ok := m.batches[id]; ok { // a tick looks only at the IDs that follow the batch's
+			tasks = slices.DeleteFunc(tasks, func(t *modelTask) bool { return t.ID > id+task.ID(len(b.members)) })
+		}
 		slices.Reverse(tasks)
 		found = append(found, tasks...)
 	}
@@ -150,4 +156,37 @@ func (r random) taskGroup() *task.TaskGroup {
 		}
 	}
 	return g
+}
+
+// growBatches draws tasks that the running tasks add to their batches. A unique key may return an existing task instead.
+func (r random) growBatches() task.Command {
+	n := task.NewTask{Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueReturn}
+	c := &task.Enqueue{Tasks: []task.NewTask{n}}
+	for _, t := range r.m.leases(1) {
+		n.UniqueKey = some(r, "key", "k", "")
+		n.Batch = t.Batch
+		n.AddedBy = task.LeaseRef{ID: t.ID, Token: t.Token}
+		c.Tasks = append(c.Tasks, n)
+	}
+	return c
+}
+
+// TestGrowingRunsMatchTheModel lets tasks add to the batches of a schedule, under each overlap policy.
+func TestGrowingRunsMatchTheModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		g := newGroup(1)
+		r := random{t, g.model}
+		put := &task.PutSchedule{Name: "s", Group: &task.TaskGroup{Kind: task.BatchGroup, Tasks: []task.NewTask{{Queue: "q"}}}}
+		put.Policy.Overlap = some(r, "overlap", task.OverlapTerminate, task.OverlapCancel, task.OverlapSkip, task.OverlapQueueOne, task.OverlapAllow)
+		put.Policy.MaxFailures = 2
+		g.apply(t, 1, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, &task.OpenSession{Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}, put)
+		for range r.number("rounds", 2, 5) {
+			g.clock += second
+			g.apply(t, 1, &task.TriggerSchedule{Name: "s"}, &task.Lease{Session: 1, Max: 2})
+			g.apply(t, 1, some(r, "command", r.growBatches, r.growBatches, r.cancel, r.retry, r.delete)())
+			g.apply(t, 1, r.work(), &task.Tick{})
+			compareSchedules(t, g.replicas[0], g.model)
+		}
+		g.check(t)
+	})
 }

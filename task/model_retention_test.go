@@ -51,7 +51,7 @@ func (r random) setRetention() task.Command {
 	c := &task.SetQueue{Queue: some(r, "queue", "q", "r", "s", "dead")}
 	if r.number("of the history", 0, 3) == 3 {
 		c.Fields = task.FieldRetentionAge | task.FieldRetentionBytes | task.FieldRetentionTasks
-		c.Settings.RetentionAge = some(r, "age", 30*second, hour, 0)
+		c.Settings.RetentionAge = some(r, "age", hour, 2*day, 0)
 		c.Settings.RetentionBytes = some(r, "bytes", uint64(0), 100)
 		c.Settings.RetentionTasks = some(r, "tasks", uint64(0), 1)
 		return c

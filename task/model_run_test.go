@@ -26,6 +26,9 @@ func (m *model) recordRun(s *modelSchedule, id task.ID, t *modelTask, as task.St
 		return
 	}
 	run := task.Run{ID: id, Group: m.groupOf(id), Nominal: t.NominalTime, Created: t.EnqueuedAt, Ended: m.now, State: as}
+	if b, ok := m.batches[id]; ok {
+		run.Created = b.CreatedAt
+	}
 	switch {
 	case as == task.Completed && !m.droppedWork(id):
 		run.Retried = len(t.Errors) > 0

@@ -99,6 +99,7 @@ func (m *model) resolveDueTick(s *modelSchedule, next task.Time) {
 
 // countEnd updates a schedule's count of consecutive failures when its task ends.
 func (m *model) countEnd(t *modelTask, as task.State) {
+	defer m.endBatchRuns()
 	s := m.schedule(t.Schedule)
 	if s == nil {
 		return
@@ -114,8 +115,23 @@ func (m *model) countEnd(t *modelTask, as task.State) {
 		}
 		as = m.groupEnd(run)
 	}
-	s.Live = slices.DeleteFunc(slices.Clone(s.Live), func(id task.ID) bool { return id == run })
 	m.recordRun(s, run, t, as)
+	m.endRun(s, run, as)
+}
+
+// endBatchRuns ends the runs whose batches have ended with a task that no tick of theirs created.
+func (m *model) endBatchRuns() {
+	for _, s := range m.schedules {
+		for _, run := range slices.Backward(s.Live) {
+			if m.groupOf(run) == task.BatchGroup && !m.unfinished(run) {
+				m.endRun(s, run, m.groupEnd(run))
+			}
+		}
+	}
+}
+
+func (m *model) endRun(s *modelSchedule, run task.ID, as task.State) {
+	s.Live = slices.DeleteFunc(slices.Clone(s.Live), func(id task.ID) bool { return id == run })
 	if s.Policy.MaxFailures == 0 || s.Ended != task.NotEnded {
 		return
 	}
@@ -343,7 +359,10 @@ func (m *model) liveTasks(s *modelSchedule) []task.ID {
 
 // unfinished reports whether a workflow or batch has tasks that haven't ended.
 func (m *model) unfinished(id task.ID) bool {
-	return len(m.liveWhere(func(t *modelTask) bool { return t.State != task.DeadLetter && (t.Workflow == id || t.Batch == id) })) > 0
+	if b, ok := m.batches[id]; ok {
+		return m.batchCounts(b).Unfinished() > 0
+	}
+	return len(m.liveWhere(func(t *modelTask) bool { return t.State != task.DeadLetter && t.Workflow == id })) > 0
 }
 
 // leaveSchedules removes ended tasks from their schedules. A retried dead letter does not rejoin its schedule.
@@ -402,8 +421,11 @@ func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 			m.supersede(s, t)
 		}
 		m.leaveSchedules()
+		for _, grown := range s.Live {
+			m.cancelBatch(grown)
+		}
 		if s.queued.nominal != 0 { // queued under an earlier policy; the new tick replaces it
-			m.note(s, s.queued, task.LedgerEntry{Outcome: task.TickSkipped, Code: task.ScheduleOverlap})
+			m.note(s, s.queued, task.LedgerEntry{Outcome: task.TickSkipped, Code: task.ScheduleOverlap, Task: cmp.Or(s.Live...)})
 			s.queued = modelTick{}
 		}
 	}

@@ -36,6 +36,12 @@ func (m *Machine) terminateLive(s *schedule) {
 		}
 		m.supersede(slot, r)
 	}
+	if m.level < levelGrownRuns {
+		return
+	}
+	for _, id := range s.live { // batches to which tasks were added, which may be too many for one entry
+		(&CancelBatch{ID: id}).apply(m)
+	}
 }
 
 // stopLive cancels a schedule's waiting tasks, and asks the workers of its running tasks to stop.

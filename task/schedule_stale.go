@@ -3,11 +3,13 @@ package task
 import "slices"
 
 // Below LevelScheduleHealth, a task that is added to a scheduled batch has no tick. If it ends last, the schedule keeps tracking the batch,
-// even after the batch has been removed. Such a run is stale: it blocks later ticks until the feature level rises.
+// even after the batch has been removed. Such a run is stale: it blocks later ticks until the feature level rises. Below levelGrownRuns,
+// the same happens if the last task had joined the batch by its unique key.
 
 // mayTrack reports whether id is valid in schedule.live.
 func (m *Machine) mayTrack(id ID) bool {
-	return m.isRun(id) || m.level == level5 && m.index.get(id) == 0 && m.groupOf(id) != WorkflowGroup
+	mayBeStale := m.level >= LevelSteps && m.level < levelGrownRuns
+	return m.isRun(id) || mayBeStale && m.index.get(id) == 0 && m.groupOf(id) != WorkflowGroup
 }
 
 // endStaleRuns ends the runs whose batches have ended.
@@ -26,5 +28,17 @@ func (m *Machine) endStaleRuns() {
 func (m *Machine) leaveBatchRun(b *batch) {
 	if b != nil && b.closed == b.created && b.counts.Unfinished() == 0 { // a schedule closes its batch when it creates it
 		m.endStaleRuns()
+	}
+}
+
+// leaveOtherRuns is leaveBatchRun for the batches that leaveSchedule overlooks: those that a task has joined by its unique key, and
+// the batch of a workflow's task.
+func (m *Machine) leaveOtherRuns(r *record) {
+	if r.flags&(flagJoined|flagMember) == 0 || m.level < levelGrownRuns {
+		return
+	}
+	m.leaveBatchRun(m.batches.byID[m.batchOf(r)])
+	for _, id := range m.coldOf(r).joined {
+		m.leaveBatchRun(m.batches.byID[id])
 	}
 }

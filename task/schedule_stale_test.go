@@ -68,3 +68,40 @@ func TestOutageOfAnImportedJobLeavesOneDeadLetter(t *testing.T) {
 		}
 	}
 }
+
+// growRun starts a scheduled batch whose only task adds n and completes. Queue "other" already has a task with the unique key "k".
+func growRun(t *testing.T, level uint32, policy task.SchedulePolicy, n task.NewTask) (d *direct, added task.ID) {
+	d = newDirect(t)
+	group := &task.TaskGroup{Kind: task.BatchGroup, Tasks: []task.NewTask{{Queue: "q"}}}
+	d.do(&task.RaiseFeatureLevel{Level: level}, &task.PutSchedule{Name: "s", Policy: policy, Group: group})
+	n.Batch = d.created(&task.TriggerSchedule{Name: "s"})
+	d.add(task.NewTask{Queue: "other", UniqueKey: "k"})
+	d.session("q")
+	first := d.leaseAll()[0]
+	n.AddedBy = task.LeaseRef{ID: first.ID, Token: first.Token}
+	added = d.do(&task.Enqueue{Tasks: []task.NewTask{n}})[0].Items[0].ID
+	d.end(first.ID, task.OutcomeComplete, 0)
+	return d, added
+}
+
+func TestScheduledBatchEndsWithAJoinedTask(t *testing.T) {
+	for level, stale := range map[uint32]int{10: 1, 11: 0} {
+		d, _ := growRun(t, level, task.SchedulePolicy{}, task.NewTask{Queue: "other", UniqueKey: "k", UniqueMode: task.UniqueReturn})
+		d.runNext("other", task.OutcomeComplete)
+		d.checkpointAndRestart()
+		schedule, _ := d.machine().Schedule("s")
+		same(t, "unfinished runs", len(schedule.Live), stale)
+
+		results := d.do(&task.RaiseFeatureLevel{Level: grownRunsLevel}, &task.TriggerSchedule{Name: "s"})
+		same(t, "the next tick", results[1].Items[0].Code, task.OK)
+		d.checkInvariants()
+	}
+}
+
+func TestTerminateCancelsAddedTasks(t *testing.T) {
+	for level, want := range map[uint32]task.State{10: task.Pending, 11: task.Cancelled} {
+		d, added := growRun(t, level, task.SchedulePolicy{Overlap: task.OverlapTerminate}, task.NewTask{Queue: "q"})
+		d.do(&task.TriggerSchedule{Name: "s"}, &task.Tick{})
+		d.expectPlace(added, "q", want)
+	}
+}

@@ -82,6 +82,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.releaseUnique(r)
 		m.parentEnded(r.id, false)
 		m.leaveSchedule(r, to)
+		m.leaveOtherRuns(r)
 		m.moveToDeadLetterQueue(r, q)
 		if spawner := m.spawnerOf(r); spawner != 0 {
 			m.childEnded(spawner, r.id, EntryFailed, []byte(m.deathText(r)))
@@ -91,6 +92,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.releaseUnique(r)
 		m.parentEnded(r.id, to == Completed)
 		m.leaveSchedule(r, to)
+		m.leaveOtherRuns(r)
 		spawner, id := m.spawnerOf(r), r.id
 		m.discard(s, r)
 		if spawner != 0 && to == None { // toFinished reports the other outcomes
