@@ -271,9 +271,9 @@ func (m *model) correct(c *task.Correct) task.Item {
 	}
 	if c.Priority != task.KeepPriority && c.Priority != t.Priority {
 		t.Priority = c.Priority
-		if place := t.ready; t.State == task.Pending {
+		if place, begun := t.ready, t.begun; t.State == task.Pending {
 			if m.toPending(t, false); t.keys.singleton != "" {
-				t.ready = place
+				t.ready, t.begun = place, begun
 			}
 		}
 	}

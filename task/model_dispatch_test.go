@@ -12,6 +12,9 @@ type modelFairKey struct {
 	turn int64
 	used uint16
 	busy task.Time // when its rate limit's bucket is full again
+
+	active  bool // it counts for fairness by time
+	reading task.Duration
 }
 
 // modelDispatchKeys holds a task's dispatch keys.
@@ -114,6 +117,7 @@ func (m *model) unready(t *modelTask) {
 	if q := m.queueOf(t); m.inQueue(q, task.Pending, sameKey(t.keys.fairKey)) == 0 {
 		x := m.fairKey(q, t.keys.fairKey)
 		x.turn, x.used = 0, 0
+		x.active = x.active && m.inQueue(q, task.Running, sameKey(t.keys.fairKey)) > 0
 	}
 }
 
@@ -244,7 +248,9 @@ func (m *model) vacate(t *modelTask) {
 	pending := func(ok func(*modelTask) bool) bool { return m.inQueue(q, task.Pending, ok) > 0 }
 	full := q.Settings.MaxRunning > 0 && m.inQueue(q, task.Running, all) == int(q.Settings.MaxRunning) && pending(all)
 	_, keyBefore := m.keyOpens(q, t.keys.fairKey)
+	m.chargeTime(t)
 	t.State = task.None
+	m.settleKeys()
 	at, keyNow := m.keyOpens(q, t.keys.fairKey)
 	key := !keyBefore && keyNow && at <= m.now && pending(sameKey(t.keys.fairKey))
 	single := t.keys.singleton != "" && pending(t.sharesKey)

@@ -153,6 +153,9 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID, merges func(*modelT
 	} else {
 		m.toWaiting(t, runAt)
 	}
+	if n.SpawnedBy != 0 && n.SpawnedBy == n.AddedBy.ID {
+		m.markBegun(t)
+	}
 	return task.Item{ID: t.ID, State: t.State}
 }
 

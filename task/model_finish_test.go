@@ -17,7 +17,12 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	if t.State != task.Running || t.Token != o.Token || (o.Session != 0 && o.Session != t.Session) {
 		return task.Item{ID: o.ID, Code: task.StaleToken, State: t.State}
 	}
-	m.noteUnreached(t, o)
+	if o.Kind == task.OutcomeUnstarted && !t.canUndo() {
+		o.Kind = task.OutcomeRelease
+	}
+	if o.Kind != task.OutcomeUnstarted {
+		m.noteUnreached(t, o)
+	}
 	holdsKey := m.holdOwnKey(t, o)
 	if o.Kind != task.OutcomeComplete && o.Revoke != task.NotRevoked {
 		m.revoke(t, o.Revoke)
@@ -48,6 +53,8 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 		m.putBack(t)
 	case task.OutcomeRelease:
 		m.requeue(t)
+	case task.OutcomeUnstarted:
+		m.undoLease(t)
 	case task.OutcomeLost:
 		m.loseLease(t)
 	case task.OutcomeCrash:

@@ -309,27 +309,26 @@ func (m *model) next(s *modelSession) *modelTask {
 	return heads[best]
 }
 
-// head returns the task of a queue that the session receives next. Within each priority, it selects by fair key turn and then by ready
-// order. Among those tasks, it selects the highest priority or, with aging, the longest wait including the priority bonus.
+// head returns the task of a queue that the session receives next. Within each priority, it selects by place.
+// Among those tasks, it selects the highest priority or, with aging, the longest wait including the priority bonus.
 func (m *model) head(s *modelSession, queue string) *modelTask {
 	q := m.queue(queue)
-	heads := map[uint8]*modelTask{}
-	for _, t := range m.eligible(s, queue) {
-		h := heads[t.Priority]
-		if h == nil || m.turn(t) < m.turn(h) || m.turn(t) == m.turn(h) && t.ready < h.ready {
-			heads[t.Priority] = t
+	m.settleKeys()
+	byPriority := map[uint8][]*modelTask{}
+	for _, t := range slices.SortedFunc(slices.Values(m.eligible(s, queue)), m.byPlace) {
+		byPriority[t.Priority] = append(byPriority[t.Priority], t)
+	}
+	var best []*modelTask
+	for _, p := range slices.Backward(slices.Sorted(maps.Keys(byPriority))) {
+		if best == nil || q.Settings.PriorityAging > 0 && m.ageOfPriority(byPriority[p]) > m.ageOfPriority(best) {
+			best = byPriority[p]
 		}
 	}
-	var first *modelTask
-	for _, p := range slices.Backward(slices.Sorted(maps.Keys(heads))) {
-		if t := heads[p]; first == nil || q.Settings.PriorityAging > 0 && m.age(t) > m.age(first) {
-			first = t
-		}
+	if best == nil {
+		return nil
 	}
-	return first
+	return best[0]
 }
-
-func (m *model) turn(t *modelTask) int64 { return m.fairKey(m.queueOf(t), t.keys.fairKey).turn }
 
 func (m *model) age(t *modelTask) task.Duration {
 	return m.now - cmp.Or(t.since, t.EnqueuedAt) + task.Duration(t.Priority)*m.queueOf(t).Settings.PriorityAging
@@ -338,7 +337,7 @@ func (m *model) age(t *modelTask) task.Duration {
 // before reports whether a is leased before b of the same queue and fair key.
 func (m *model) before(a, b *modelTask) bool {
 	if a.Priority == b.Priority {
-		return a.ready < b.ready
+		return m.byPlace(a, b) < 0
 	}
 	if x, y := m.age(a), m.age(b); m.queueOf(a).Settings.PriorityAging > 0 && x != y {
 		return x > y

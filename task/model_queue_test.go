@@ -12,6 +12,9 @@ import (
 )
 
 func (m *model) setQueue(c *task.SetQueue) task.Result {
+	if m.level < schedulingLevel && (c.Settings.Fairness != task.FairnessTurns || c.Settings.BegunFirst) {
+		return task.Result{Code: task.Invalid}
+	}
 	expires := c.Settings.DeadLetterRetention != 0
 	if m.level < retentionLevel && (expires || c.Settings.KeepStepValues) {
 		return task.Result{Code: task.Invalid}
@@ -25,6 +28,7 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 		m.ensureQueue(c.Settings.DeadLetterQueue)
 	}
 	s, n := &q.Settings, c.Settings
+	fairness := s.Fairness
 	for field, set := range map[task.SettingsField]func(){
 		task.FieldMaxAttempts:     func() { s.MaxAttempts = n.MaxAttempts },
 		task.FieldMaxWorkerDeaths: func() { s.MaxWorkerDeaths = n.MaxWorkerDeaths },
@@ -41,6 +45,8 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 		task.FieldFairWeights:     func() { s.FairWeights = n.FairWeights },
 		task.FieldPriorityAging:   func() { s.PriorityAging = n.PriorityAging },
 		task.FieldStickyWait:      func() { s.StickyWait = n.StickyWait },
+		task.FieldFairness:        func() { s.Fairness = n.Fairness },
+		task.FieldBegunFirst:      func() { s.BegunFirst = n.BegunFirst },
 		task.FieldMaxTasks:        func() { s.MaxTasks = n.MaxTasks },
 		task.FieldMaxBytes:        func() { s.MaxBytes = n.MaxBytes },
 		task.FieldDeadLetterQueue: func() { s.DeadLetterQueue = n.DeadLetterQueue },
@@ -52,7 +58,7 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 			set()
 		}
 	}
-	if c.Fields&(task.FieldMaxTasks-task.FieldMaxRunning) != 0 { // these fields affect dispatch
+	if c.Fields&(task.FieldMaxTasks-task.FieldMaxRunning) != 0 || s.Fairness != fairness { // these fields affect dispatch
 		q.busy = owed(s.Rate, q.busy, m.now)
 		for k, x := range m.fairKeys {
 			if k.queue == q.Number {

@@ -59,7 +59,7 @@ func (r random) command(nested bool) task.Command {
 		r.correct, r.correct,
 		r.noteArchived,
 		r.setRetention, r.setRetention,
-		r.control, r.holdingSnooze,
+		r.control, r.holdingSnooze, r.setScheduling,
 		r.putDocument, r.putDocument, r.deleteDocument,
 		r.resumeCluster,
 		r.drainSession, r.resetQuiet, r.recordStarts,
@@ -209,6 +209,9 @@ func (r random) finish() task.Command {
 			task.OutcomeFailPermanent, task.OutcomeSnooze, task.OutcomeRelease, task.OutcomeCrash)
 		if r.m.level >= task.LevelLostLeases && r.number("lost", 0, 3) == 3 {
 			o.Kind = task.OutcomeLost
+		}
+		if r.m.level >= schedulingLevel && r.number("unstarted", 0, 3) == 3 {
+			o.Kind = task.OutcomeUnstarted
 		}
 		o.Data = rarely(r, 2, "data", func() []byte { return []byte(some(r, "data", "boom", "", string(make([]byte, maxErrorText+1)))) })
 		if o.Kind == task.OutcomeSnooze && r.m.level < task.LevelUnreached {

@@ -23,6 +23,7 @@ func (m *model) toPending(t *modelTask, front bool) {
 
 // queueUp assigns a pending task its ready order.
 func (m *model) queueUp(t *modelTask, front bool) {
+	t.begun = false
 	if front {
 		m.front--
 		t.ready = m.front
@@ -57,6 +58,9 @@ func (m *model) toWaiting(t *modelTask, runAt task.Time) {
 
 // toRunning leases a task to a session.
 func (m *model) toRunning(t *modelTask, s *modelSession) {
+	if m.level >= schedulingLevel {
+		t.unleased = new(*t)
+	}
 	m.serve(t, s)
 	m.unready(t)
 	m.lastToken++
@@ -211,6 +215,7 @@ func (m *model) notifyChildren() {
 				t.DependsOn = slices.DeleteFunc(t.DependsOn, func(id task.ID) bool { return id == c.parent })
 				if len(t.DependsOn) == 0 {
 					m.toWaiting(t, t.RunAt)
+					m.markBegun(t)
 				}
 			}
 		}

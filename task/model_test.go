@@ -92,6 +92,10 @@ type modelTask struct {
 
 	builtInBackoff bool // while it is scheduled, it waits for a backoff that nobody has chosen
 
+	begun    bool       // it goes before the others of its priority and key
+	unleased *modelTask // the task before its last lease, if that can be undone
+	undone   bool       // the lease that is ending costs no time
+
 	reserved      uint64    // session for which it is reserved
 	reservedUntil task.Time // 0 if it is not reserved
 
@@ -110,6 +114,8 @@ type modelQueue struct {
 	gone       bool                      // it was deleted
 
 	earlier []task.QueueSettings // replaced since the last followRetention
+
+	clock, rest task.Duration // of fairness by time
 }
 
 // modelKey is a unique key: keys are per queue.
@@ -151,6 +157,7 @@ func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]ta
 		m.leaveSchedules()
 		m.enqueueCallbacks()
 		m.admitFailureTasks()
+		m.settleKeys()
 	}
 	return results, m.effects
 }

@@ -258,7 +258,7 @@ func (t *modelTask) lane() string {
 	case t.LostLeases > 0:
 		risk = "one lost lease"
 	}
-	return fmt.Sprint(t.Queue, t.Kind, t.Priority, []string{risk}, t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
+	return fmt.Sprint(t.Queue, t.Kind, t.Priority, []string{risk}, t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.begun, t.holds)
 }
 
 func compareSessions(t reporter, r *replica, m *model) {
