@@ -112,3 +112,32 @@ func TestExplainOrdered(t *testing.T) {
 		w.until(func() bool { return len(w.tasks) == 2 && w.tasks[1].GetId() == ids[1] })
 	})
 }
+
+func TestExplainFollowsTheSchedulingSettings(t *testing.T) {
+	for name, tt := range map[string]struct {
+		settings  *pb.QueueSettings
+		says      string
+		estimates bool
+	}{
+		"turns":       {&pb.QueueSettings{MaxAttempts: 1}, "2 keys take turns", true},
+		"time":        {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum()}, "2 keys share the workers' time", false},
+		"time, rate":  {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum(), Rate: &pb.Rate{Tasks: 100}}, "2 keys take turns", true},
+		"begun first": {&pb.QueueSettings{BegunFirst: new(true)}, "work that has begun goes first", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				m := start(t, withSlowLog)
+				m.set("q", tt.settings)
+				m.enqueue(some(3, "q")...)
+				l := m.leaseNext(m.session("q"))
+				m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+				ids := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"})
+
+				got := m.firstReason(ids[1])
+				if !strings.Contains(got.GetMessage(), tt.says) || (got.GetUntil() != nil) != tt.estimates {
+					t.Errorf("got %v, want %q, with an estimate: %v", got, tt.says, tt.estimates)
+				}
+			})
+		})
+	}
+}
