@@ -112,6 +112,26 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.expectAPI(t, "queues/shipping", "r.queue.settings.rate.tasks", "5")
 	})
 
+	t.Run("queue scheduling", func(t *testing.T) {
+		s.cli(t, "queue", "set", "reports", "--rate", "5/s")
+		s.visit(t, "#/queues/reports")
+		s.click(t, "Settings")
+		for _, value := range []string{"time", "first"} {
+			s.until(t, "the option "+value, `(() => {
+				const option = document.querySelector("dialog option[value=`+value+`]");
+				if (option) { option.selected = true; option.parentElement.dispatchEvent(new Event("input")); }
+				return option;
+			})()`)
+		}
+		s.picture(t, "queue-scheduling-form")
+		s.confirm(t, "Save")
+		s.closed(t)
+		s.expectAPI(t, "queues/reports", "[r.queue.settings.fairness, r.queue.settings.begun_first]", "time,true")
+		s.see(t, "By time, but a queue with a rate keeps turns")
+		s.see(t, "Goes first")
+		s.picture(t, "queue-scheduling")
+	})
+
 	t.Run("schedule", func(t *testing.T) {
 		s.cli(t, "schedule", "put", "payroll", "books", "--cron", "0 9 * * *", "--except", "*-12-25", "--paused", "--label", "team=hr")
 		s.visit(t, "#/schedules/payroll")

@@ -16,6 +16,8 @@ function QueueForm({ queue: { name, settings: s }, close }: { queue: Queue; clos
     max_attempts: numberText(s.max_attempts),
     timeout_seconds: numberText(s.timeout_seconds),
     hours: numberText(s.retention_seconds / 3600),
+    fairness: s.fairness ?? "turns",
+    begun: s.begun_first ? "first" : "in order",
     ...draftOf(s.rate),
   });
   /** The rate is one setting, so its unchanged parts come from its current value. */
@@ -28,6 +30,8 @@ function QueueForm({ queue: { name, settings: s }, close }: { queue: Queue; clos
     const settings: Input<QueueSettings> = {};
     for (const key of ["max_running", "max_attempts", "timeout_seconds"] as const) if (changed(key)) settings[key] = Number(values[key]);
     if (changed("hours")) settings.retention_seconds = Number(values.hours) * 3600;
+    if (changed("fairness")) settings.fairness = values.fairness;
+    if (changed("begun")) settings.begun_first = values.begun === "first";
     if (rateParts.some(changed)) settings.rate = await editedRate();
     const fields = Object.keys(settings);
     if (fields.length > 0) await put("queues/{name}", { name, settings, fields, request_id });
@@ -47,6 +51,20 @@ function QueueForm({ queue: { name, settings: s }, close }: { queue: Queue; clos
       <div class="columns">
         {field("timeout_seconds", "Attempt timeout (seconds)", "Default: none", "any")}
         {field("hours", "Retention (hours)", "Default: 24", "any")}
+      </div>
+      <div class="columns">
+        <Field label="Fairness" hint="A queue with a rate keeps turns">
+          <select {...bind("fairness")}>
+            <option value="turns">By turns</option>
+            <option value="time">By time</option>
+          </select>
+        </Field>
+        <Field label="Begun work" hint="Children, woken and unblocked tasks">
+          <select {...bind("begun")}>
+            <option value="in order">Waits in order</option>
+            <option value="first">Goes first</option>
+          </select>
+        </Field>
       </div>
       <p class="faint">
         Attempts and timeout apply to new tasks. For all settings, run <code>rowlock queue set --help</code>.

@@ -54,7 +54,7 @@ class Queues(Resource):
     def set(self, name: str, **settings: Any) -> QueueInfo:
         """Change settings, by their names in the API: `set("mail", max_running=10, rate={"tasks": 5, "per_seconds": 1})`.
 
-        None or 0 restores the default.
+        None or 0 restores the default. `fairness` ("turns" or "time") and `begun_first` are absent from the result by default.
         """
         given = {k: v for k, v in settings.items() if v is not None}
         body = {"settings": given, "fields": list(settings), "request_id": uuid.uuid4().hex}

@@ -199,6 +199,18 @@ class Calls(unittest.TestCase):
             self.client.enqueue("x", queue="producer")
         self.assertEqual(self.client.queues.get("producer").pending, 15)
 
+    def test_scheduling_settings(self) -> None:
+        def change(**changes: Any) -> tuple[str | None, bool | None]:
+            settings = self.client.queues.set("scheduling", **changes).settings
+            return settings.get("fairness"), settings.get("begun_first")
+
+        self.addCleanup(self.client.queues.delete, "scheduling")
+        self.assertEqual(change(fairness="time", begun_first=True), ("time", True))
+        self.assertEqual(change(fairness=None), (None, True))
+        self.assertEqual(change(fairness="time", begun_first=False), ("time", None))
+        self.assertEqual(change(fairness=0), (None, None))
+        self.assertRaisesRegex(InvalidError, "fairness", change, fairness="slots")
+
     def test_queues(self) -> None:
         settings = self.client.queues.set("settings", max_running=3, rate={"tasks": 5}).settings
         self.assertEqual((settings["max_running"], settings["rate"]["tasks"]), (3, 5))

@@ -48,6 +48,10 @@ export interface QueueSettings {
   rate?: Rate | undefined;
   keyRate?: Rate | undefined;
   fairWeights?: Readonly<Record<string, number>> | undefined;
+  /** What the fair keys share: `turns`, the default, or the workers' `time`. A queue with a `rate` keeps turns. */
+  fairness?: "turns" | "time" | undefined;
+  /** Children, unblocked tasks and tasks that a signal or child has woken go before others of their priority and fair key. */
+  begunFirst?: boolean | undefined;
   priorityAging?: Duration | undefined;
   stickyWait?: Duration | undefined;
   /** Limits beyond which new tasks are refused with `queue_full`. */
@@ -77,6 +81,8 @@ const checkSettings = optionCheck<QueueSettings>(
     rate: true,
     keyRate: true,
     fairWeights: true,
+    fairness: true,
+    begunFirst: true,
     priorityAging: true,
     stickyWait: true,
     maxTasks: true,
@@ -192,6 +198,8 @@ export class Queues {
       rate: rate(s.rate),
       key_rate: rate(s.keyRate),
       fair_weights: s.fairWeights,
+      fairness: s.fairness,
+      begun_first: s.begunFirst,
       priority_aging_seconds: seconds(s.priorityAging, "priorityAging"),
       sticky_wait_seconds: seconds(s.stickyWait, "stickyWait"),
       max_tasks: s.maxTasks,

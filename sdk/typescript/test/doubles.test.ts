@@ -2,7 +2,16 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, it } from "node:test";
-import { type Client, type Logger, RowlockError, schedule, steps, type TaskOptions, task } from "@rowlock/sdk";
+import {
+  type Client,
+  type Logger,
+  type QueueSettings,
+  RowlockError,
+  schedule,
+  steps,
+  type TaskOptions,
+  task,
+} from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { progressOf } from "./programs.js";
 import { Server } from "./server.js";
@@ -188,4 +197,18 @@ describe("the run time of a call", () => {
       assert.ok(Math.abs(got - due) < hour / 2, JSON.stringify({ defaults, given, got }));
     }
   });
+});
+
+it("sets and resets a queue's scheduling on a server, and refuses it in the test client", async () => {
+  const { queues } = server.client();
+  const set = async (changes: QueueSettings): Promise<unknown[]> => {
+    const { settings } = await queues.set("scheduling", changes);
+    return [settings.fairness, settings.begunFirst];
+  };
+  assert.deepEqual(await set({ fairness: "time", begunFirst: true }), ["time", true]);
+  assert.deepEqual(await set({ fairness: "turns" }), [undefined, true]);
+  assert.deepEqual(await set({ fairness: "time", begunFirst: undefined }), ["time", undefined]);
+  await assert.rejects(set({ fairness: "slots" as "time" }), isInvalid);
+  for (const settings of [{ fairness: "time" }, { begunFirst: true }] as const)
+    await assert.rejects(new TestClient().queues.set("scheduling", settings), /useServer/);
 });

@@ -246,6 +246,8 @@ function One({ name, route }: { name: string; route: Route }) {
             <Fact name="Rate limit">{describeRate(s.rate) || "None"}</Fact>
             <Fact name="Concurrency per key">{s.key_max_running > 0 && count(s.key_max_running)}</Fact>
             <Fact name="Rate per key">{describeRate(s.key_rate)}</Fact>
+            <Fact name="Fairness">{s.fairness === "time" && (s.rate ? "By time, but a queue with a rate keeps turns" : "By time")}</Fact>
+            <Fact name="Begun work">{s.begun_first && "Goes first"}</Fact>
             <Fact name="Maximum attempts">{s.max_attempts || 25}</Fact>
             <Fact name="Timeout">{s.timeout_seconds ? duration(s.timeout_seconds) : "None"}</Fact>
             <Fact name="Time to live">{s.ttl_seconds > 0 && duration(s.ttl_seconds)}</Fact>
