@@ -68,10 +68,8 @@ func (c *Client) encodeAll(ctx context.Context, tasks []NewTask) (_ []encoded, d
 
 // prepare completes a task for sending, and checks that the servers support it.
 func (c *Client) prepare(ctx context.Context, t *rowlockv1.NewTask) error {
-	if t.OnFailure != nil {
-		if err := c.requireFailureHandlers(ctx); err != nil {
-			return err
-		}
+	if err := c.requireLevelOf(ctx, t); err != nil {
+		return err
 	}
 	setAddedBy(ctx, t)
 	return encodePayload(ctx, c.config.Codec, t)

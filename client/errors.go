@@ -66,6 +66,7 @@ const (
 	reasonRestored          = "restored"
 	reasonMoved             = "moved_to_leader"
 	reasonNotLeader         = "not_leader"
+	reasonForming           = "forming"
 	reasonStopping          = "stopping"
 	reasonLevel             = "feature_level"
 	reasonSecondCluster     = "second_cluster"

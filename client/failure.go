@@ -1,14 +1,6 @@
 package client
 
-import (
-	"context"
-
-	"google.golang.org/grpc"
-
-	"github.com/rowlock/rowlock/internal/base/protocol"
-	"github.com/rowlock/rowlock/internal/base/taskoption"
-	"github.com/rowlock/rowlock/rpc/rowlockv1"
-)
+import "github.com/rowlock/rowlock/rpc/rowlockv1"
 
 // FailureHandler is a task's failure handler; see OnFinalFailure.
 type FailureHandler struct {
@@ -35,25 +27,4 @@ func subjectOf(t *rowlockv1.Task) string {
 		return PayloadSubject(f.GetKind())
 	}
 	return PayloadSubject(t.GetKind())
-}
-
-// requireFailureHandlers returns an error if the servers may be of a version that ignores failure handlers.
-func (c *Client) requireFailureHandlers(ctx context.Context) error {
-	return c.RequireFeatureLevel(ctx, protocol.LevelFailureHandlers, "a failure handler")
-}
-
-// levelConn is a connection that sends no failure handler to servers that would ignore it.
-type levelConn struct {
-	grpc.ClientConnInterface
-	client *Client
-}
-
-// Invoke implements grpc.ClientConnInterface.
-func (c levelConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	if taskoption.HasFailureHandler(args) {
-		if err := c.client.requireFailureHandlers(ctx); err != nil {
-			return err
-		}
-	}
-	return c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 }

@@ -2,11 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
-
-	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -59,28 +55,4 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 func (c *Client) ResumeCluster(ctx context.Context) (resumed bool, err error) {
 	p, err := c.cluster.ResumeCluster(ctx, &rowlockv1.ResumeClusterRequest{})
 	return p.GetResumed(), err
-}
-
-// requireLevel6 is RequireFeatureLevel for level 6.
-func (c *Client) requireLevel6(ctx context.Context, what string) error {
-	return c.RequireFeatureLevel(ctx, 6, what)
-}
-
-// RequireFeatureLevel returns an error that names what if the cluster's feature level is lower than level. Call it before a request through
-// Conn whose fields an older server would ignore; the methods of Client check the level themselves. The level never falls, so a success
-// is remembered. If the status is not available to this client, the servers decide.
-func (c *Client) RequireFeatureLevel(ctx context.Context, level uint32, what string) error {
-	if c.level.Load() >= level {
-		return nil
-	}
-	p, err := c.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
-	switch {
-	case err == nil && p.GetFeatureLevel() < level:
-		return &Error{Code: codes.FailedPrecondition, Reason: reasonLevel, Message: fmt.Sprintf(
-			"%s requires feature level %d, and the cluster is at level %d: upgrade all servers", what, level, p.GetFeatureLevel())}
-	case err != nil && !errors.Is(err, ErrDenied) && fromError(err).Code != codes.Unimplemented:
-		return err
-	}
-	c.level.Store(level)
-	return nil
 }

@@ -107,6 +107,7 @@ func New(cfg Config) (*Server, error) {
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
+	s.forward.Logger = cfg.Logger
 	s.grpc, s.members = s.newGRPC(), s.newPeerGRPC()
 	s.metrics.enqueueConns = enqueueConnsMetric(s.enqueues)
 	if s.http, err = s.newHTTP(); err != nil {

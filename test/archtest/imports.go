@@ -20,14 +20,15 @@ var allowedImports = map[string][]string{
 	"outbound":  {},
 	"timing":    {},
 	"inprocess": {},
+	"level":     {"rowlockv1", "protocol"},
 	"longlock":  {},
 	"nodeerror": {},
 	"socket":    {},
 	"store":     {"task", "outbound", "nodeerror", "socket"},
 	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket", "level"},
 	"web":       {"rowlockv1"},
-	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol"},
+	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol", "level"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
@@ -67,6 +68,9 @@ var unembedded = regexp.MustCompile(`^(github\.com/minio/minio-go/v7|net/http/pp
 func component(rel string) string {
 	if rel == "rpc/rowlockv1" || rel == "internal/base/taskoption" || rel == "internal/base/view" || rel == "internal/base/enqueuewire" { // shared with the SDK
 		return "rowlockv1"
+	}
+	if rel == "internal/base/featurelevel" { // shared by the client and the forwarder
+		return "level"
 	}
 	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share
 		return "outbound"

@@ -95,6 +95,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	for i := range 3 {
 		c.awaitLevel(i, was)
 	}
+	c.checkClientSettings(was)
 	l := startLoad(t, api, newLedger(), 2, 2)
 	var orders *durableOrders
 	if was >= task.LevelSteps {
@@ -125,6 +126,9 @@ func upgradeFrom(t *testing.T, commit string) {
 			a, b := l.counts()
 			return a > accepted+20 && b > completed+20, fmt.Errorf("%d accepted, %d completed", a-accepted, b-completed)
 		})
+		if i == 0 {
+			c.checkForwardedSettings(was)
+		}
 		if orders != nil {
 			orders.advance()
 		}

@@ -1,4 +1,4 @@
-package taskoption
+package featurelevel
 
 import (
 	"slices"
@@ -6,10 +6,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// HasFailureHandler reports whether a request has a failure handler or a failure task. A server from before protocol.LevelFailureHandlers
-// would ignore either, so the sender must check the level first.
-func HasFailureHandler(request any) bool {
+// hasFailureHandler reports whether a request or a new task has a failure handler or a failure task.
+func hasFailureHandler(request any) bool {
 	switch r := request.(type) {
+	case *rowlockv1.NewTask:
+		return anyHandler(r)
 	case *rowlockv1.EnqueueRequest:
 		return anyHandler(r.GetTasks()...)
 	case *rowlockv1.EnqueueGraphRequest:

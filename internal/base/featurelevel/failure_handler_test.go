@@ -1,4 +1,4 @@
-package taskoption
+package featurelevel
 
 import (
 	"slices"
@@ -33,7 +33,7 @@ func TestFailureHandlerIsFoundInEveryRequest(t *testing.T) {
 			root := request.New()
 			m := root
 			for _, f := range path {
-				if HasFailureHandler(root.Interface()) {
+				if hasFailureHandler(root.Interface()) {
 					t.Errorf("%s has a handler before %s is set", name, f.Name())
 				}
 				if f.IsList() {
@@ -42,7 +42,7 @@ func TestFailureHandlerIsFoundInEveryRequest(t *testing.T) {
 					m = m.Mutable(f).Message()
 				}
 			}
-			if checked++; !HasFailureHandler(root.Interface()) {
+			if checked++; !hasFailureHandler(root.Interface()) {
 				t.Errorf("the handler in %s is not found: %v", name, root.Interface())
 			}
 		}

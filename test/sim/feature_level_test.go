@@ -1,0 +1,121 @@
+package sim_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/test/sim"
+)
+
+// levelCalls returns calls before which the client checks the cluster's feature level.
+func levelCalls(t *testing.T) map[string]func(*sim.Program) error {
+	set := func(settings client.QueueSettings) func(*sim.Program) error {
+		return func(p *sim.Program) error {
+			_, err := p.Queues().Set(t.Context(), "q", settings)
+			return err
+		}
+	}
+	return map[string]func(*sim.Program) error{
+		"fairness":    set(client.QueueSettings{Fairness: client.FairnessTime}),
+		"begun-first": set(client.QueueSettings{BegunFirst: true}),
+		"handler": func(p *sim.Program) error {
+			_, err := p.Enqueue(t.Context(), client.Raw("job", nil), client.OnFinalFailure("failed", ""))
+			return err
+		},
+	}
+}
+
+func TestLevelCheckWaitsForTheClusterToForm(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
+		for _, m := range c.Members {
+			m.Wipe()
+		}
+		c.Members[0].Start()
+		err := levelCalls(t)["handler"](c.Program("early"))
+		if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknownOutcome) {
+			t.Errorf("without a cluster: got %v, want ErrUnavailable", err)
+		}
+
+		var calls sync.WaitGroup
+		for name, call := range levelCalls(t) {
+			p := c.Program(name)
+			calls.Go(func() {
+				if err := call(p); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		for _, m := range c.Members[1:] {
+			m.SetDiskDelay(200 * time.Millisecond) // so the calls also see the level before the first raise
+			m.Start()
+		}
+		calls.Wait()
+	})
+}
+
+func TestLevelCheckLeavesAServerWithoutACluster(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
+		c.Members[0].Wipe()
+		c.Isolate(c.Members[0])
+		c.Members[0].Start()
+		c.Leader()
+		time.Sleep(time.Second)
+		for name, call := range levelCalls(t) {
+			if err := call(c.Program(name)); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestKnownLowerLevelIsRefusedAtOnce(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint32{1, 9} {
+		config := sim.Config{Members: 1, Configure: func(_ *sim.Member, c *server.Config) { c.Node.MaxFeatureLevel = level }}
+		sim.Run(t, config, func(t *testing.T, c *sim.Cluster) {
+			began := time.Now()
+			want := fmt.Sprintf("the cluster is at level %d", level)
+			for name, call := range levelCalls(t) {
+				if err := call(c.Program(name)); !strings.Contains(fmt.Sprint(err), want) {
+					t.Errorf("%s: got %v, want %q", name, err, want)
+				}
+			}
+			if took := time.Since(began); took > time.Second {
+				t.Errorf("the refusals took %v", took)
+			}
+		})
+	}
+}
+
+// A member that has just joined knows the leader before it has applied the cluster's level.
+func TestForwarderWaitsForItsLevel(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
+		p := c.Program("producer")
+		m := c.Add()
+		m.SetDiskDelay(500 * time.Millisecond)
+		m.Start()
+		c.Await("a leader", func() bool { return m.Status().LeaderID != "" })
+		if level := m.Status().FeatureLevel; level != 1 {
+			t.Fatalf("the new member is already at level %d", level)
+		}
+		resp, err := p.HTTP.Post(m.URL+"/v1/queues/q", "application/json", strings.NewReader(`{"settings":{"fairness":"time"}}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), `"fairness":"time"`) {
+			t.Errorf("got %s, want the queue with its setting", body)
+		}
+	})
+}
