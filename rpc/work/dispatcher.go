@@ -47,6 +47,7 @@ type dispatcher struct {
 	streams    map[uint64]*workStream       // by session
 	lost       lostLeases                   // for sessions without a stream
 	losses     lossLedger
+	loads      loadTable
 	dirty      []*leaseRequester
 	dirtyLists []*waitList
 	touched    []*leaseRequester // requesters whose lease count changed in the current entry
@@ -96,6 +97,8 @@ func (d *dispatcher) add(t *leaseRequester) error {
 		return errNotLeading
 	}
 	d.requesters[t] = struct{}{}
+	t.load = d.loads.touch(t.session)
+	t.load.requested += t.requested
 	for _, q := range t.queues {
 		l := d.waitLists[q]
 		if l == nil {
@@ -105,7 +108,8 @@ func (d *dispatcher) add(t *leaseRequester) error {
 				d.patterns = append(d.patterns, l)
 			}
 		}
-		l.requesters, t.waitLists = append(l.requesters, t), append(t.waitLists, l)
+		l.add(t)
+		t.waitLists = append(t.waitLists, l)
 	}
 	d.push(t)
 	d.signal()
@@ -216,6 +220,7 @@ func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done fun
 	cs[0] = &task.Finish{Outcomes: outcomes}
 	d.mu.Lock()
 	t.freeing += len(outcomes)
+	d.loads.report(t.session, outcomes[len(outcomes)-1].Kind)
 	n := 0
 	if !t.starved() {
 		if n = min(max(t.available(), 0), len(outcomes)); n > 0 {
@@ -250,6 +255,7 @@ func (d *dispatcher) finished(t *leaseRequester, sent, ended int) {
 	defer d.mu.Unlock()
 	t.freeing -= sent
 	t.held -= ended
+	d.loads.touch(t.session).held -= ended
 	d.touch(t)
 	d.push(t)
 	d.signal()
@@ -262,13 +268,14 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	}
 	d.metrics.observeLease(requested, len(res.Items), err)
 	d.mu.Lock()
-	t.requested -= requested
+	t.addRequested(-requested)
 	t.inFlight--
 	if t.inFlight == 0 {
 		delete(d.leaving, t)
 	}
 	if t.replaying = res.Replayed; !t.replaying { // a replayed result also lists leases that have ended
 		t.held += len(res.Items)
+		d.loads.touch(t.session).held += len(res.Items)
 		d.losses.granted(res.Items, t.heard.Load())
 	}
 	t.updatePayloadSize(res.Leased)
@@ -318,6 +325,7 @@ func (d *dispatcher) endLeases(session uint64, refs []task.LeaseRef, kind task.O
 	}
 	d.metrics.released.Add(float64(len(refs)))
 	d.node.Submit([]task.Command{&task.Finish{Outcomes: outcomes}}, true, func(_ []task.Result, err error) {
+		d.reported(outcomes)
 		if err != nil { // they are released after the worker's next lease list, or when the session ends
 			d.log.Warn("cannot release undelivered leases yet", "session", session, "leases", len(refs), "error", err)
 		}
@@ -347,6 +355,7 @@ func newDispatcher(n node.State, log *slog.Logger, m *dispatchMetrics, ended fun
 		node:  n, log: log, metrics: m, wake: make(chan struct{}, 1),
 		waitLists: map[string]*waitList{}, requesters: map[*leaseRequester]struct{}{}, streams: map[uint64]*workStream{},
 		leaving: map[*leaseRequester]struct{}{},
+		loads:   loadTable{sessions: map[uint64]*sessionLoad{}},
 	}
 }
 
@@ -386,6 +395,7 @@ func (d *dispatcher) stop() {
 func (d *dispatcher) endAll(cause error) {
 	d.ended(nil)
 	d.lost = nil
+	clear(d.loads.sessions)
 	for _, w := range d.streams {
 		w.end(cause)
 	}

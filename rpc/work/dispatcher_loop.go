@@ -43,6 +43,7 @@ func (d *dispatcher) hasDirty() bool {
 
 // plan returns the Lease commands for some dirty requesters, and then for some dirty wait lists. The caller must hold mu.
 func (d *dispatcher) plan(m *task.Machine) (asks []leaseProposal) {
+	d.loads.recount(m)
 	for examined := 0; len(d.dirty) > 0 && examined < maxCandidates; examined++ {
 		t := d.dirty[0]
 		d.dirty, t.queued = d.dirty[1:], false
@@ -109,6 +110,7 @@ func (d *dispatcher) answered(asks []leaseProposal, err error) {
 func (d *dispatcher) sweep() {
 	d.inspect(func(m *task.Machine) {
 		d.losses.prune(m, d.requesters)
+		d.loads.sweep(m)
 		for _, l := range d.waitLists {
 			d.pushList(l)
 		}

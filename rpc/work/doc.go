@@ -15,6 +15,8 @@
 //   - With outcomes. An outcome frees capacity, and the Lease for that capacity goes in the same entry.
 //   - Separately, after an entry makes tasks pending or a worker frees capacity (dispatcher_loop.go).
 //
+// When several workers wait for the same tasks, deal.go chooses among them by turn (wait_list.go) and load (session_load.go).
+//
 // # Lease reconciliation
 //
 // A worker's heartbeat carries a digest of its leases. If the digest differs from the state machine's, the worker sends the full list. A

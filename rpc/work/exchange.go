@@ -164,6 +164,7 @@ func (d *dispatcher) finishOnce(outcomes []task.Outcome, t *leaseRequester) <-ch
 	}
 	done := make(chan finishResult, 1)
 	d.node.Submit(cs, true, func(rs []task.Result, err error) {
+		d.reported(outcomes)
 		if t != nil {
 			d.granted(t, requested, resultAt(rs, 1), err)
 		}

@@ -24,6 +24,8 @@ type leaseRequester struct {
 	session uint64
 	queues  []string
 	kinds   []string // empty means all kinds
+	pool    string
+	labels  []task.Label
 	// requestID makes each Lease command of a request idempotent. It may be empty.
 	requestID string
 	// owner scopes requestID to the session, so that workers with the same token or without one never get each other's leases.
@@ -32,6 +34,9 @@ type leaseRequester struct {
 	replayed atomic.Bool
 	// heard is when the request, or the stream's last message, arrived; see lossLedger.
 	heard atomic.Uint64
+	// emptyCompanion is set if its last companion command leased nothing, for example because of a sticky key or the worker's limit for
+	// the queue. Such a worker stays idle, and would otherwise attract every companion.
+	emptyCompanion atomic.Bool
 	// counted is set for streams. Their capacity applies to all leases of the session, so held follows the state machine's count.
 	counted bool
 	// deliver passes tasks to the worker. It runs on the apply goroutine and must not block. It returns false if the stream or request has
@@ -55,12 +60,13 @@ type leaseRequester struct {
 	retired     bool // requests no more leases
 	concluded   bool // the result that ends a Lease request has arrived, and is being delivered or has been
 
+	load         *sessionLoad // nil until the requester is added to the dispatcher
 	waitLists    []*waitList
 	starvedUntil uint64 // see starved
 }
 
 func newLeaseRequester(s *task.Session, deliver func([]task.Leased, error) bool) *leaseRequester {
-	t := &leaseRequester{session: s.ID, kinds: s.Kinds, deliver: deliver, payloadSize: outboxBytes / grantMax}
+	t := &leaseRequester{session: s.ID, kinds: s.Kinds, pool: s.Pool, labels: s.Labels, deliver: deliver, payloadSize: outboxBytes / grantMax}
 	for _, q := range s.Queues {
 		t.queues = append(t.queues, q.Queue)
 	}
@@ -93,8 +99,14 @@ func (t *leaseRequester) maxInFlight() int {
 	return 1
 }
 
-// accepts reports whether the requester accepts tasks of the given kind.
-func (t *leaseRequester) accepts(kind string) bool { return TakesKind(t.kinds, kind) }
+// accepts reports whether the worker accepts an arrival's kind, and has the labels that it requires.
+func (t *leaseRequester) accepts(a *arrival) bool {
+	if !TakesKind(t.kinds, a.kind) {
+		return false
+	}
+	worker := task.Session{Pool: t.pool, Labels: t.labels}
+	return worker.Satisfies(a.require)
+}
 
 // TakesKind reports whether a worker that declared kinds accepts kind. An empty list accepts every kind.
 func TakesKind(kinds []string, kind string) bool {
@@ -103,7 +115,7 @@ func TakesKind(kinds []string, kind string) bool {
 
 // requestLeases returns a command that requests n more leases, and counts it as in flight.
 func (t *leaseRequester) requestLeases(n int) task.Command {
-	t.requested += n
+	t.addRequested(n)
 	t.inFlight++
 	t.rounds++
 	lease := &task.Lease{Session: t.session, Max: uint32(n)}
@@ -111,6 +123,13 @@ func (t *leaseRequester) requestLeases(n int) task.Command {
 		return lease
 	}
 	return &task.Request{ID: message.RequestPart(t.requestID, t.rounds-1), Owner: t.owner, Command: lease}
+}
+
+func (t *leaseRequester) addRequested(n int) {
+	t.requested += n
+	if t.load != nil {
+		t.load.requested += n
+	}
 }
 
 // ask appends a command that requests up to n leases, if t has capacity for any.

@@ -9,10 +9,13 @@ func TestWaitListIsRoundRobin(t *testing.T) {
 	a, b, c := &leaseRequester{session: 1}, &leaseRequester{session: 2}, &leaseRequester{session: 3}
 	l := &waitList{requesters: []*leaseRequester{a, b, c}}
 	visit := func(n int) (order []uint64) {
-		l.each(func(t *leaseRequester) bool {
+		for place, t := range l.inTurn {
 			order = append(order, t.session)
-			return len(order) < n
-		})
+			l.advancePast(place)
+			if len(order) == n {
+				break
+			}
+		}
 		return order
 	}
 	for _, want := range [][]uint64{{1, 2}, {3, 1}, {2, 3, 1}} {

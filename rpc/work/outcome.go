@@ -265,6 +265,9 @@ func (s *Service) finish(ctx context.Context, o task.Outcome) (task.State, error
 	if err != nil {
 		return task.None, err
 	}
+	if holder != 0 {
+		s.dispatch.reportedEarlier(holder, o.Kind)
+	}
 	s.RenewAs(ctx, holder)
 	return s.stateAfter(ctx, &o, &res.Items[0])
 }

@@ -1,0 +1,283 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// fleet is a set of workers of queue q that use the same transport.
+type fleet struct {
+	*member
+	transport string
+	delay     float64 // of each task, in seconds
+	running   context.Context
+	group     sync.WaitGroup
+}
+
+// conduct returns a worker's immediate outcome of a task, or nil if the worker keeps the lease.
+type conduct func(*pb.LeasedTask) *pb.Outcome
+
+func keepsAll(*pb.LeasedTask) *pb.Outcome { return nil }
+
+func completesShort(l *pb.LeasedTask) *pb.Outcome {
+	if l.GetKind() == "short" {
+		return completed(l, "")
+	}
+	return nil
+}
+
+func failsAll(l *pb.LeasedTask) *pb.Outcome {
+	return &pb.Outcome{TaskId: l.GetId(), Token: l.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "broken", Permanent: true}}}
+}
+
+// eachFleet runs a test for each transport, with tasks that are pending at once and with tasks that come due.
+func eachFleet(t *testing.T, test func(*fleet)) {
+	for _, transport := range []string{"stream", "exchange", "lease"} {
+		for _, delay := range []float64{0, 0.02} {
+			t.Run(fmt.Sprint(transport, " after ", delay), func(t *testing.T) {
+				simulateMember(t, func(t *testing.T, m *member) {
+					running, stop := context.WithCancel(m.ctx())
+					f := &fleet{member: m, transport: transport, delay: delay, running: running}
+					defer f.group.Wait()
+					defer stop()
+					test(f)
+					if n := m.late(); n != 0 {
+						t.Errorf("%v late wake-ups, want 0", n)
+					}
+				})
+			})
+		}
+	}
+}
+
+// join starts a worker, and returns the number of tasks that it has received.
+func (f *fleet) join(respond conduct) *atomic.Int64 { return f.joinAs(hello("q"), respond) }
+
+func (f *fleet) joinAs(h *pb.Hello, respond conduct) *atomic.Int64 {
+	exchange := f.open(h)
+	received := new(atomic.Int64)
+	f.group.Go(func() {
+		var outcomes []*pb.Outcome
+		for {
+			tasks, err := exchange(outcomes)
+			if err != nil {
+				if f.running.Err() == nil {
+					f.t.Error(err)
+				}
+				return
+			}
+			received.Add(int64(len(tasks)))
+			outcomes = nil
+			for _, l := range tasks {
+				if o := respond(l); o != nil {
+					outcomes = append(outcomes, o)
+				}
+			}
+		}
+	})
+	time.Sleep(100 * time.Millisecond) // fixed wait: fake time, in which the worker asks for tasks
+	return received
+}
+
+// open opens a session, and returns a function that reports outcomes and waits for tasks.
+func (f *fleet) open(h *pb.Hello) func([]*pb.Outcome) ([]*pb.LeasedTask, error) {
+	const capacity = 64
+	if f.transport == "stream" {
+		w := f.work(h, capacity)
+		context.AfterFunc(f.running, w.cancel)
+		return func(outcomes []*pb.Outcome) ([]*pb.LeasedTask, error) {
+			if len(outcomes) > 0 {
+				w.stream.Send(&pb.WorkRequest{Outcomes: outcomes})
+			}
+			resp, err := w.stream.Recv()
+			return resp.GetTasks(), err
+		}
+	}
+	opened, err := f.workers.OpenSession(f.running, &pb.OpenSessionRequest{Worker: h.GetWorker()})
+	f.check(err)
+	session := opened.GetSessionId()
+	if f.transport == "exchange" {
+		return func(outcomes []*pb.Outcome) ([]*pb.LeasedTask, error) {
+			resp, err := f.workers.Exchange(f.running, &pb.ExchangeRequest{SessionId: session, Outcomes: outcomes, MaxTasks: capacity, WaitSeconds: 20})
+			return resp.GetTasks(), err
+		}
+	}
+	return func(outcomes []*pb.Outcome) ([]*pb.LeasedTask, error) {
+		for _, o := range outcomes {
+			if o.GetFailed() != nil {
+				f.workers.Fail(f.running, &pb.FailRequest{TaskId: o.GetTaskId(), Token: o.GetToken(), Failure: o.GetFailed()})
+			} else {
+				f.workers.Complete(f.running, &pb.CompleteRequest{TaskId: o.GetTaskId(), Token: o.GetToken()})
+			}
+		}
+		resp, err := f.workers.Lease(f.running, &pb.LeaseRequest{SessionId: session, MaxTasks: capacity, WaitSeconds: 20})
+		return resp.GetTasks(), err
+	}
+}
+
+func (f *fleet) together(n int, task *pb.NewTask) {
+	task.Queue = "q"
+	task.DelaySeconds = f.delay
+	f.enqueue(slices.Repeat([]*pb.NewTask{task}, n)...)
+	time.Sleep(100 * time.Millisecond) // fixed wait: fake time, in which tasks come due and workers respond
+}
+
+func (f *fleet) oneByOne(n int, task *pb.NewTask) {
+	for range n {
+		f.together(1, task)
+	}
+}
+
+func (f *fleet) expect(worker string, received *atomic.Int64, want int64) {
+	f.t.Helper()
+	if got := received.Load(); got != want {
+		f.t.Errorf("the %s worker received %d tasks, want %d", worker, got, want)
+	}
+}
+
+func TestBalanceAlternatingTasks(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		f.join(completesShort)
+		f.join(completesShort)
+		for range 10 {
+			f.together(1, &pb.NewTask{Kind: "long"})
+			f.together(1, &pb.NewTask{Kind: "short"})
+		}
+		list, err := f.workers.ListWorkers(f.ctx(), &pb.ListWorkersRequest{})
+		f.check(err)
+		if n := list.GetWorkers()[0].GetRunning(); n != 5 {
+			f.t.Errorf("one of two workers runs %d of 10 long tasks", n)
+		}
+	})
+}
+
+func TestBalanceAfterScaleOut(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		f.join(keepsAll)
+		f.together(8, &pb.NewTask{})
+		added := f.join(keepsAll)
+		f.oneByOne(4, &pb.NewTask{})
+		f.expect("new", added, 4)
+		f.together(8, &pb.NewTask{})
+		f.expect("new", added, 10)
+	})
+}
+
+func TestBalanceOfBurst(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		var workers []*atomic.Int64
+		for range 4 {
+			workers = append(workers, f.join(keepsAll))
+		}
+		f.together(8, &pb.NewTask{})
+		for _, received := range workers {
+			f.expect("idle", received, 2)
+		}
+	})
+}
+
+func TestBalanceGivesFailingWorkerOnlyItsTurns(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		var repaired atomic.Bool
+		failing := f.join(func(l *pb.LeasedTask) *pb.Outcome {
+			if repaired.Load() {
+				return completed(l, "")
+			}
+			return failsAll(l)
+		})
+		f.join(keepsAll)
+		f.join(keepsAll)
+		f.oneByOne(12, &pb.NewTask{})
+		f.expect("failing", failing, 4)
+		repaired.Store(true)
+		f.oneByOne(6, &pb.NewTask{})
+		f.expect("repaired", failing, 8)
+	})
+}
+
+// A worker that polls must not gain turns by leaving and rejoining the wait list.
+func TestBalanceBesideStream(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		f.work(hello("q"), 64)
+		failing := f.join(failsAll)
+		f.oneByOne(10, &pb.NewTask{})
+		f.expect("failing", failing, 5)
+	})
+}
+
+func TestBalanceUnderRateLimit(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		f.set("q", &pb.QueueSettings{Rate: &pb.Rate{Tasks: 10, Burst: 1}})
+		failing := f.join(failsAll)
+		healthy := f.join(keepsAll)
+		f.together(12, &pb.NewTask{})
+		f.until("all tasks are leased", func() bool { return failing.Load()+healthy.Load() == 12 })
+		f.expect("failing", failing, 6)
+	})
+}
+
+func TestBalanceAvoidsFrozenWorker(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		frozen := f.join(keepsAll)
+		f.join(completesShort)
+		f.oneByOne(10, &pb.NewTask{Kind: "short"})
+		f.expect("frozen", frozen, 1)
+	})
+}
+
+func TestBalanceCountsTimeoutAsFailure(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		f.join(completesShort)
+		f.together(4, &pb.NewTask{Kind: "long"})
+		frozen := f.join(keepsAll)
+		task := &pb.NewTask{Kind: "short", TimeoutSeconds: 0.03, MaxAttempts: 1}
+		f.together(1, task)
+		f.expect("frozen", frozen, 1)
+		f.oneByOne(10, task)
+		f.expect("frozen", frozen, 1+5)
+	})
+}
+
+func TestBalanceSkipsWorkerWithWrongLabels(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		gpu := hello("q")
+		gpu.Worker.Pool = "render"
+		gpu.Worker.Labels = map[string]string{"gpu": "yes"}
+		task := &pb.NewTask{Require: map[string]string{"gpu": "yes", "pool": "render"}}
+		f.joinAs(gpu, keepsAll)
+		f.together(6, task)
+		f.join(keepsAll)
+		added := f.joinAs(gpu, keepsAll)
+		f.oneByOne(6, task)
+		f.expect("new", added, 6)
+		if n := f.metric("rowlock_dispatch_short_leases_total"); n != 0 {
+			f.t.Errorf("%v lease commands were wasted", n)
+		}
+		if n := f.metric("rowlock_dispatch_companions_total"); f.delay == 0 && n != 7 {
+			f.t.Errorf("%v of 7 enqueues leased their tasks in the same entry", n)
+		}
+	})
+}
+
+func TestBalanceGivesWorkerAtItsLimitOnlyItsTurns(t *testing.T) {
+	eachFleet(t, func(f *fleet) {
+		limited := hello("q")
+		limited.Worker.Queues[0].MaxRunning = 1
+		f.join(keepsAll)
+		f.join(keepsAll)
+		f.together(8, &pb.NewTask{})
+		f.joinAs(limited, keepsAll)
+		f.join(keepsAll)
+		f.oneByOne(18, &pb.NewTask{})
+		if n := f.metric("rowlock_dispatch_short_leases_total"); n > 6 {
+			f.t.Errorf("%v lease commands were wasted, want at most one in each of 6 rounds", n)
+		}
+	})
+}
