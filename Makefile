@@ -90,6 +90,8 @@ PEERS_FLAGS ?=
 LATENCY_FLAGS ?=
 # Flags of `bench/run scaling` under `make bench-scaling`.
 SCALING_FLAGS ?=
+# Flags of `bench/run scheduling` under `make bench-scheduling`.
+SCHEDULING_FLAGS ?=
 # Flags of `bench/run steady` under `make bench-steady`.
 STEADY_FLAGS ?=
 # Flags of `bench/run recovery` under `make bench-recovery`.
@@ -320,6 +322,7 @@ moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River
 	cd bench/peers && $(LINT)
 	cd bench/peers && go test -count=1 ./...
 	go run ./bench/run steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
+	go run ./bench/run scheduling -only go,burst >/dev/null
 
 .PHONY: peers
 peers: build
@@ -452,8 +455,17 @@ bench-connections: peers ## Compare 64 connections to Rowlock and to an empty ha
 bench-scaling: build ## Measure the cost of a task after tenfold growth and update bench/README.md (SCALING_FLAGS='-only workers,delayed')
 	go run ./bench/run scaling -rowlock bin/rowlock -page bench/README.md $(SCALING_FLAGS)
 
+bench/peers/sdks/node_modules: bench/peers/sdks/package-lock.json
+	cd bench/peers/sdks && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
+	@touch $@
+
+.PHONY: bench-scheduling
+bench-scheduling: build bench/peers/sdks/node_modules ## Measure tasks that take time and update bench/README.md (SCHEDULING_FLAGS='-only go,rhythm')
+	@.ci/sdk-setup $(TOOLS)
+	PATH="$(TOOLS)/peers/bin:$$PATH" go run ./bench/run scheduling -python $(TOOLS)/python-newest/bin/python -page bench/README.md $(SCHEDULING_FLAGS)
+
 .PHONY: figures
-figures: bench-peers bench-latency bench-scaling ## Regenerate all performance tables of bench/README.md; needs an idle machine
+figures: bench-peers bench-latency bench-scaling bench-scheduling ## Regenerate all performance tables of bench/README.md; needs an idle machine
 	go run ./bench/run figures -version $(VERSION)
 
 .PHONY: build-faultinject

@@ -63,6 +63,7 @@ type driverResult struct {
 	Error    string         `json:"error"`
 	Message  string         `json:"message"`
 	Receipts []driverResult `json:"receipts"`
+	Workers  int            `json:"workers"` // only from the BullMQ producer
 }
 
 func startDriver(command, addrs []string) (*driver, error) {

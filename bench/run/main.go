@@ -1,4 +1,4 @@
-// Run measures Rowlock alone, with real server processes on loopback. It requires Linux.
+// Run measures Rowlock with real server processes on loopback. It requires Linux.
 //
 //	go run ./bench/run COMMAND [flags]
 //
@@ -37,10 +37,13 @@ func main() {
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
 		{"idle", "CPU time and wake-ups of servers without clients", &idle{}},
+		{"nap-worker", "the Go worker that scheduling and timeline start", napWorker{}},
 		{"recovery", "cost of backups and duration of restores", &recovery{}},
 		{"scaling", "cost of a task when workers, queues, schedules, watchers or quotas grow tenfold", &scaling{}},
+		{"scheduling", "how well tasks that take time are scheduled, in three languages and beside BullMQ", &scheduling{}},
 		{"sleeping", "memory used by sleeping tasks", &sleeping{}},
 		{"steady", "size and latency of a server under constant load", &steady{}},
+		{"timeline", "draw the picture of fairness in docs/guides/sharing.md", &timeline{}},
 	}
 	i := slices.IndexFunc(commands, func(c command) bool { return len(os.Args) > 1 && c.name == os.Args[1] })
 	if i < 0 {
