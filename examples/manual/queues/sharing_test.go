@@ -29,13 +29,43 @@ func TestFairKeyOvertakesABacklog(t *testing.T) {
 	receipt, err := c.Enqueue(ctx, Export{Month: "2026-10"}, client.FairKey("acme"))
 	// #endregion
 	fixture.Check(t, err)
-	_, err = c.Queues().Set(ctx, "default", client.QueueSettings{MaxRunning: 1})
+	fixture.Equal(t, "position of acme's task", positionOf(t, c, receipt.ID), 2)
+}
+
+// positionOf runs the exports one at a time, and returns the position of one of them, from 1.
+func positionOf(t *testing.T, c *client.Client, id string) int {
+	ctx := t.Context()
+	_, err := c.Queues().Set(ctx, "default", client.QueueSettings{MaxRunning: 1})
 	fixture.Check(t, err)
 	var started atomic.Int64
 	w := fixture.Worker(t, c)
 	worker.Handle(w, func(_ context.Context, task *worker.Task[Export]) error { return task.SetResult(started.Add(1)) })
 	fixture.Run(t, w)
-	position, err := client.Result[int](ctx, c, receipt.ID)
+	position, err := client.Result[int](ctx, c, id)
 	fixture.Check(t, err)
-	fixture.Equal(t, "position of acme's task", position, 2)
+	return position
+}
+
+func TestFairnessByTimeIsSet(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	// #region time
+	queue, err := c.Queues().Set(ctx, "default", client.QueueSettings{Fairness: client.FairnessTime})
+	// #endregion
+	fixture.Check(t, err)
+	fixture.Equal(t, "fairness", queue.Settings.Fairness, client.FairnessTime)
+}
+
+func TestBegunWorkOvertakesABacklog(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	// #region begun
+	_, err := c.Queues().Set(ctx, "default", client.QueueSettings{BegunFirst: true})
+	// #endregion
+	fixture.Check(t, err)
+	backlog, err := c.EnqueueMany(ctx, []client.NewTask{{Args: Export{}}, {Args: Export{}}, {Args: Export{}}})
+	fixture.Check(t, err)
+	dependent, err := c.Enqueue(ctx, Export{}, client.DependsOn(backlog[0].ID))
+	fixture.Check(t, err)
+	fixture.Equal(t, "position of the dependent task", positionOf(t, c, dependent.ID), 2)
 }

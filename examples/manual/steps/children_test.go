@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -40,4 +41,30 @@ func TestParentCollectsResults(t *testing.T) {
 	}
 	r := workertest.Run(t, thumbnails, Order{}, workertest.Child(resize))
 	fixture.Equal(t, "result", string(r.Result), `["100.png","800.png"]`)
+}
+
+// #region inherit
+func preview(ctx context.Context, t *worker.Task[Order]) error {
+	_, err := steps.Spawn[string](ctx, "resize", Resize{100}, client.FairKey(t.FairKey), client.Priority(t.Priority))
+	return err
+}
+
+// #endregion
+
+func TestChildGetsFairKeyAndPriority(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	child := make(chan string, 1)
+	w := fixture.Worker(t, c)
+	worker.Handle(w, preview)
+	worker.Handle(w, func(_ context.Context, t *worker.Task[Resize]) error {
+		child <- fmt.Sprint(t.FairKey, " ", t.Priority)
+		return nil
+	})
+	fixture.Run(t, w)
+	for _, key := range []string{"acme", ""} {
+		_, err := c.Enqueue(ctx, Order{}, client.FairKey(key), client.Priority(8))
+		fixture.Check(t, err)
+		fixture.Equal(t, "the child's key and priority", <-child, key+" 8")
+	}
 }

@@ -1,6 +1,6 @@
 """The examples of docs/guides/steps-children.md."""
 
-from rowlock import steps, task
+from rowlock import current_task, default_client, steps, task
 
 
 # region spawn
@@ -16,5 +16,18 @@ def thumbnails() -> list[str]:
 
 
 # endregion
+# region inherit
+@task
+def preview() -> str:
+    t = current_task()
+    child = steps.spawn("resize", resize.options(fair_key=t.fair_key, priority=t.priority), 100)
+    return child.id
+
+
+# endregion
 if __name__ == "__main__":
     assert thumbnails.enqueue().result() == ["100.png", "800.png"]
+    preview.enqueue().result()
+    parent = preview.options(fair_key="acme", priority=8).enqueue()
+    spawned = default_client().get(parent.result())
+    assert (spawned.fair_key, spawned.priority) == ("acme", 8)
