@@ -76,6 +76,7 @@ describe("the prefetch rule", () => {
 async function behindSlowTask(t: TestContext, queue: string) {
   let now = Math.ceil(clock.now());
   t.mock.method(clock, "now", () => now);
+  t.after(() => worker.stop()); // before the proxy closes
   const requests: Request[] = [];
   const own = await throughProxy(t, server, (path, body) => {
     if (path.endsWith(":exchange") && body.length > 0) requests.push(JSON.parse(body.toString()));
@@ -88,7 +89,6 @@ async function behindSlowTask(t: TestContext, queue: string) {
   });
   const receipts = await client.enqueueMany([false, false, false, false, true, false].map((slow) => step.of(slow)));
   const worker = own.worker(step, { concurrency: 1, gracePeriod: 0, stopOn: [] });
-  t.after(() => worker.stop());
   void worker.run();
   await until(() => finish !== undefined);
   const releases = () => requests.flatMap((r) => r.outcomes).filter((o) => o.released);
@@ -104,12 +104,11 @@ async function behindSlowTask(t: TestContext, queue: string) {
 
 describe("a prefetched task", { timeout: 600_000 }, () => {
   it("is returned after 50 ms behind a handler, and not leased again", async (t) => {
-    const { worker, requests, pass, released } = await behindSlowTask(t, "returned");
+    const { requests, pass, released } = await behindSlowTask(t, "returned");
     pass(50);
     await until(async () => (await client.queues.get("returned")).pending === 1);
     assert.deepEqual(released(), [[5, true]]);
     assert.ok(requests.every((r) => !r.wait_seconds || r.max_tasks === 1));
-    await worker.stop();
   });
 
   it("is returned if the handler kept the timer from firing", async (t) => {
@@ -118,7 +117,6 @@ describe("a prefetched task", { timeout: 600_000 }, () => {
     finish();
     await until(() => worker.stats.completed === 6);
     assert.deepEqual(released(), [[5, true]]);
-    await worker.stop();
   });
 
   it("is unstarted at a shutdown, unlike a running one", async (t) => {
