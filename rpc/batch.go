@@ -28,6 +28,7 @@ func (s *batchService) CreateBatch(ctx context.Context, req *pb.CreateBatchReque
 	if featureLevel(s.node) >= task.LevelBatchOwner {
 		cmd.Owner = new(permit.From(ctx).BatchOwner())
 	}
+	permit.From(ctx).ScopeTemplates(featureLevel(s.node), cmd.Callbacks[:])
 	cmd.Follow(leasesOfCaller(ctx, s.node).usable(req.GetAddedBy()))
 	item, err := s.propose(ctx, 0, req.GetRequestId(), cmd)
 	if err != nil {

@@ -134,3 +134,22 @@ func TestScheduleCannotDebounceIntoTheHandlersQueue(t *testing.T) {
 		s.expectPayload(fired.GetTaskId(), "new")
 	})
 }
+
+func TestOnlyAnUnrestrictedCallbackDebouncesIntoTheHandlersQueue(t *testing.T) {
+	for restricted, want := range map[bool]string{true: "old", false: "new"} {
+		t.Run(want, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				s := startHandlerScopes(t)
+				author := s.admin
+				if restricted {
+					author = s.narrow
+				}
+				created, err := s.batches.CreateBatch(author, &pb.CreateBatchRequest{OnComplete: debouncedMail("send")})
+				s.check(err)
+				holder := s.add(0)
+				s.must(s.batches.CloseBatch(author, &pb.CloseBatchRequest{Id: created.GetBatch().GetId()}))
+				s.expectPayload(holder, want)
+			})
+		})
+	}
+}

@@ -52,6 +52,7 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if err != nil {
 		return nil, err
 	}
+	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 	skipped, err := s.checkTicks(ctx, cmd, parsed, req.GetSkipIfEnded())
 	if err != nil {

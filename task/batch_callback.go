@@ -115,7 +115,6 @@ func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	m.waiterLeft(c)
 	t := c.newTask()
 	t.callbackOf, t.callback = b.id, k
-	t.templated = true
 	item := m.accept(&t)
 	c.state, c.at, c.next = CallbackDone, m.now, 0
 	c.task, c.code = item.ID, item.Code

@@ -113,6 +113,7 @@ type NewTask struct {
 	AddedBy         LeaseRef        // lease of a running task in Batch, which may add tasks after the batch is closed
 	Steps           []JournalEntry  // its initial journal
 	SpawnedBy       ID              // the task whose child it is, or 0
+	Scoped          bool            // the author of this template may enqueue only to some queues; requires LevelTemplateScope
 	Inherits        *Inheritance    // from the task that it repeats or imports; may be nil
 	OnFailure       FailureHandler
 	Failure         *FailedTask // of the failure task that it repeats or imports; may be nil
@@ -122,7 +123,6 @@ type NewTask struct {
 	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
 	follows    LeaseRef    // not encoded; see Follow
 	outside    bool        // a task outside one of its quotas has added it; see MarkOutside
-	templated  bool        // a schedule or batch enqueues it from a stored template; not encoded
 }
 
 // Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder

@@ -26,6 +26,7 @@ const (
 	hasCallback
 	hasOnFailure
 	hasFailure
+	hasScoped
 
 	presenceEnd
 )
@@ -59,6 +60,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasCallback, t.repeatsCallback())
 	set(hasOnFailure, t.OnFailure.Kind != "")
 	set(hasFailure, t.Failure != nil)
+	set(hasScoped, t.Scoped)
 	return p
 }
 
@@ -208,6 +210,7 @@ func (t *NewTask) read(r *reader) {
 		t.Failure = r.failedTask()
 	}
 	t.Ordered, t.outside = p&hasOrder != 0, p&hasOutside != 0
+	t.Scoped = p&hasScoped != 0
 }
 
 func (c *Enqueue) encode(b []byte) []byte {

@@ -200,24 +200,25 @@ func TestFailureTasksUseTheRateThatNewTasksLeave(t *testing.T) {
 
 func TestTemplateDebouncesOnlyWithinItsQueues(t *testing.T) {
 	for _, c := range []struct {
-		level            uint32
+		scoped           bool
 		holder, template string // the queues of their handlers
 		want             string // the holder's payload
 	}{
-		{11, "billing", "", "old"},
-		{11, "billing", "ops", "old"},
-		{11, "billing", "billing", "new"},
-		{11, "q", "ops", "new"},
-		{11, "", "ops", "new"},
-		{10, "billing", "", "new"},
+		{true, "billing", "", "old"},
+		{true, "billing", "ops", "old"},
+		{true, "billing", "billing", "new"},
+		{true, "q", "ops", "new"},
+		{true, "", "ops", "new"},
+		{false, "billing", "", "new"},
 	} {
 		d := newDirect(t)
-		d.do(&task.RaiseFeatureLevel{Level: c.level})
+		d.do(&task.RaiseFeatureLevel{Level: task.LevelTemplateScope})
 		n := task.NewTask{Queue: "q", UniqueKey: "u", UniqueMode: task.UniqueDebounce, Payload: []byte("old")}
 		n.OnFailure = task.FailureHandler{Kind: "failed", Queue: c.holder}
 		holder := d.add(n)
 		n.Payload = []byte("new")
 		n.OnFailure.Queue = c.template
+		n.Scoped = c.scoped
 		d.do(&task.CloseBatch{ID: d.created(&task.CreateBatch{Callbacks: [3]*task.NewTask{&n}})})
 		d.checkInvariants()
 		if got, _ := d.machine().Task(holder); string(got.Payload) != c.want {

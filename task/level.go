@@ -280,8 +280,8 @@ const (
 	levelExpiredReportsYield = level11
 	// levelCarriedKeys: a moved or imported task keeps holding its ordered key; see singleton_carry.go. It introduces ImportedTask.Started.
 	levelCarriedKeys = level11
-	// levelTemplateScope: a schedule or callback debounces no task whose failure handler is in a queue that it does not name.
-	levelTemplateScope = level11
+	// LevelTemplateScope introduces NewTask.Scoped.
+	LevelTemplateScope = level11
 	// levelGrownRuns: a scheduled batch's run can end with a task that joined by its unique key, and OverlapTerminate cancels added tasks.
 	levelGrownRuns = level11
 )

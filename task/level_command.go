@@ -24,6 +24,8 @@ func (t *NewTask) level() uint32 {
 	switch {
 	case t == nil:
 		return BaseLevel
+	case t.Scoped:
+		return LevelTemplateScope
 	case t.repeatsCallback():
 		return levelCallbackCopies
 	case t.OnFailure.Kind != "" || t.Failure != nil:

@@ -158,7 +158,7 @@ func (m *model) enqueueCallbacks() {
 		}
 		c := &b.Callbacks[k]
 		c.State, c.DoneAt, c.NextAt = task.CallbackDone, m.now, 0
-		item := m.enqueueTemplate(c.Task)
+		item := m.enqueueOne(c.Task)
 		c.ID, c.Code = item.ID, item.Code
 		if item.Code != task.OK {
 			m.effects.RefusedCallbacks++

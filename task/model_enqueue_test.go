@@ -68,21 +68,10 @@ func (p *modelProducer) forgetBelow(floor uint64) {
 	}
 }
 
-func (m *model) enqueueOne(n task.NewTask) task.Item { return m.enqueueFor(n, 0, m.merges) }
-
-// enqueueTemplate accepts the task of a schedule, or a callback.
-func (m *model) enqueueTemplate(n task.NewTask) task.Item {
-	return m.enqueueFor(n, 0, m.mergesTemplate)
-}
-
-// mergesTemplate is merges for a template, whose payload may reach only the queues that it names.
-func (m *model) mergesTemplate(holder *modelTask, n task.NewTask) bool {
-	named := []string{"", n.Queue, n.OnFailure.Queue}
-	return m.merges(holder, n) && (slices.Contains(named, holder.OnFailure.Queue) || m.level < 11)
-}
+func (m *model) enqueueOne(n task.NewTask) task.Item { return m.enqueueFor(n, 0) }
 
 // enqueueFor accepts a task of a workflow, or a plain task if workflow is 0.
-func (m *model) enqueueFor(n task.NewTask, workflow task.ID, merges func(*modelTask, task.NewTask) bool) task.Item {
+func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	q := m.ensureQueue(n.Queue)
 	if q.Mode == task.QueueDraining {
 		return task.Item{Code: task.Draining}
@@ -106,7 +95,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID, merges func(*modelT
 	}
 	holder := m.live[h.holder]
 	owned := taken && m.owns(h.holder, key)
-	if owned && n.UniqueMode == task.UniqueDebounce && merges(holder, n) {
+	if owned && n.UniqueMode == task.UniqueDebounce && m.merges(holder, n) {
 		return m.join(n.Batch, m.debounce(q, holder, n))
 	}
 	if again := !owned && n.RetryOf == h.holder && m.level >= task.LevelCorrected; taken && !again {

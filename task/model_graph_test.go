@@ -192,7 +192,7 @@ func (m *model) acceptGraph(c *task.EnqueueGraph) task.Result {
 				n.Edges[i] = task.Edge{Parent: w.id + task.ID(e.Member) - 1, When: e.When}
 			}
 		}
-		return m.enqueueFor(n, w.id, m.merges)
+		return m.enqueueFor(n, w.id)
 	})
 }
 

@@ -3,6 +3,7 @@ package task_test
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -122,6 +123,9 @@ func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 
 // merges reports whether a debounced task changes the holder of its key, instead of taking the key from it.
 func (m *model) merges(holder *modelTask, n task.NewTask) bool {
+	if n.Scoped && !slices.Contains([]string{"", n.Queue, n.OnFailure.Queue}, holder.OnFailure.Queue) {
+		return false
+	}
 	return !holder.inProgress() && (holder.Kind == n.Kind || m.level < 6)
 }
 

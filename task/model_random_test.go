@@ -158,6 +158,7 @@ func (r random) newTask() task.NewTask {
 		n.UniqueWindow = rarely(r, 2, "window", func() task.Duration { return r.duration("window") })
 		if n.UniqueMode == task.UniqueDebounce {
 			n.MaxWait = rarely(r, 2, "max wait", func() task.Duration { return r.duration("max wait") })
+			n.Scoped = r.m.level >= task.LevelTemplateScope && some(r, "scoped", false, true)
 		}
 	}
 	if r.m.level >= task.LevelFailureHandlers {

@@ -332,7 +332,7 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 				gone = append(gone, h.holder)
 			}
 		case task.UniqueDebounce:
-			if owned && m.mergesTemplate(m.live[h.holder], n) {
+			if owned && m.merges(m.live[h.holder], n) {
 				return false
 			}
 		}
@@ -509,7 +509,7 @@ func (m *model) makeTask(s *modelSchedule, t modelTick) task.Item {
 	if s.Group != nil {
 		item = m.makeGroup(s, t)
 	} else {
-		item = m.enqueueTemplate(s.task(t))
+		item = m.enqueueOne(s.task(t))
 	}
 	m.leaveSchedules() // the new task may have replaced one
 	if item.Code != task.OK {

@@ -287,7 +287,6 @@ func (m *Machine) stepSchedules() {
 // task returns the task to enqueue for a tick. It may alias the template.
 func (s *schedule) task(o occurrence) NewTask {
 	t := s.unexpandedTask()
-	t.templated = true
 	s.policy.Expand(&t, s.name, o.nominal, o.offset)
 	return t
 }

@@ -183,10 +183,10 @@ func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
 	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
 }
 
-// isBeyondTemplate reports whether r would pass the payload of a template to a queue that the template does not name. Its author was
-// authorized only for the queues that it names.
+// isBeyondTemplate reports whether r would pass the payload of a scoped template to a queue that the template does not name. Its author
+// was authorized only for the queues that it names.
 func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
-	if !t.templated || m.level < levelTemplateScope {
+	if !t.Scoped {
 		return false
 	}
 	queue := first(m.coldOf(r).handler.Queue, t.Queue)

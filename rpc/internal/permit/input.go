@@ -33,6 +33,19 @@ func (p *Permit) debounce(t *task.NewTask) check {
 	return func(v *raftfsm.View) error { return p.handlerQueue(v, v.DebouncedBy(t)) }
 }
 
+// ScopeTemplates marks the debouncing templates of a restricted caller, because a tick or callback has no caller to authorize. A template
+// may be nil.
+func (p *Permit) ScopeTemplates(level uint32, templates []*task.NewTask) {
+	if p == nil || level < task.LevelTemplateScope {
+		return
+	}
+	for _, t := range templates {
+		if t != nil && t.UniqueMode == task.UniqueDebounce {
+			t.Scoped = true
+		}
+	}
+}
+
 // correctionTarget checks the queues that a corrected task and its new payload will reach.
 func (p *Permit) correctionTarget(c *task.Correct) check {
 	return func(v *raftfsm.View) error {
