@@ -124,7 +124,7 @@ func sampleCommands() []task.Command {
 		&task.ImportTasks{Replace: true, Next: 9, Imports: 1, Tasks: []task.ImportedTask{
 			{ID: 20, NewTask: full, State: task.Scheduled, EnqueuedAt: start, ExpiresAt: start + hour, Attempt: 2, Failures: 1, Deaths: 1,
 				Errors: []task.AttemptError{{At: start, Attempt: 1, Cause: task.CauseTimeout, Message: "slow", Worker: "w1"}}},
-			{ID: 21, NewTask: child, State: task.Blocked, Found: task.Pending},
+			{ID: 21, NewTask: child, State: task.Blocked, Found: task.Pending, Started: true},
 			{ID: 22, NewTask: task.NewTask{Queue: "r"}, State: task.DeadLetter, Reason: task.ReasonFailed, DiedAt: start, Origin: "q", Found: task.Completed},
 		}},
 		&task.Checksum{Agreed: 9, Hash: 1<<64 - 1},

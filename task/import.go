@@ -278,8 +278,27 @@ func notLater(t, now Time) Time {
 // minImport is the smallest encoding of an ImportedTask.
 const minImport = minNewTask + 12
 
-// importStarted encodes ImportedTask.Started in the byte of its state.
-const importStarted = 1 << 7
+// tagStarted, in the tail of an ImportTasks, is followed by the index of a task that has Started.
+const tagStarted = 1
+
+func (c *ImportTasks) appendTags(b []byte) []byte {
+	for i := range c.Tasks {
+		if c.Tasks[i].Started {
+			b = append(b, tagStarted)
+			b = appendUint(b, uint64(i))
+		}
+	}
+	return b
+}
+
+func (c *ImportTasks) readTag(tag byte, r *reader) {
+	i := r.uint()
+	if tag != tagStarted || i >= uint64(len(c.Tasks)) {
+		r.fail()
+		return
+	}
+	c.Tasks[i].Started = true
+}
 
 func (c *ImportTasks) encode(b []byte) []byte {
 	b = appendUint(appendUint(appendBool(b, c.Replace), uint64(c.Next)), c.Imports)
@@ -300,11 +319,7 @@ func (c *ImportTasks) decode(r *reader) {
 
 func (t *ImportedTask) append(b []byte) []byte {
 	b = t.NewTask.append(appendUint(b, uint64(t.ID)))
-	state := byte(t.State)
-	if t.Started {
-		state |= importStarted
-	}
-	b = append(b, state, byte(t.Reason), byte(t.Found), t.Deaths)
+	b = append(b, byte(t.State), byte(t.Reason), byte(t.Found), t.Deaths)
 	b = appendInt(appendInt(appendInt(b, t.EnqueuedAt), t.ExpiresAt), t.DiedAt)
 	b = appendUint(appendUint(b, uint64(t.Attempt)), uint64(t.Failures))
 	return appendBytes(appendErrors(b, t.Errors), t.Origin)
@@ -313,12 +328,7 @@ func (t *ImportedTask) append(b []byte) []byte {
 func (t *ImportedTask) read(r *reader) {
 	t.ID = ID(r.uint())
 	t.NewTask.read(r)
-	state := r.byte()
-	t.Started = state&importStarted != 0
-	t.State = State(state &^ importStarted)
-	if t.State >= stateCount {
-		r.fail()
-	}
+	t.State = State(r.byteMax(byte(stateCount - 1)))
 	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
 	t.Found, t.Deaths = State(r.byteMax(byte(stateCount-1))), r.byte()
 	t.EnqueuedAt, t.ExpiresAt, t.DiedAt = r.int(), r.int(), r.int()
