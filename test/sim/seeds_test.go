@@ -31,7 +31,7 @@ const chaosEvery = 16
 const runLength = 5 * time.Second
 
 // shortSeeds are the seeds that run by default. They were chosen to differ: one, three and five members, replaced clusters, a held
-// feature level, and faults of links, members and workers. The last one runs test/chaos at full pace.
+// feature level, both extra loads, and faults of links, members and workers. The last one runs test/chaos at full pace.
 var shortSeeds = []uint64{1, 3, 5, 7, 9, 17, 20, 24, 5 * chaosEvery}
 
 // settings are what a seed of test/chaos chooses besides the faults.

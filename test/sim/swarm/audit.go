@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -46,7 +47,7 @@ func (r *run) audit() {
 		r.await("a list of the tasks", func() error {
 			tasks, err := r.list("", states...)
 			for _, t := range tasks {
-				if t.GetQueue() != scheduleQueue {
+				if !hasOwnChecks(t.GetQueue()) {
 					found[t.GetId()] = t
 				}
 			}
@@ -54,6 +55,10 @@ func (r *run) audit() {
 		})
 	}
 	r.compare(found, began)
+}
+
+func hasOwnChecks(queue string) bool {
+	return queue == scheduleQueue || strings.HasPrefix(queue, mixedPrefix) || strings.HasPrefix(queue, contestPrefix)
 }
 
 // compare checks the tasks, by ID, that a read has found. The read began at the given moment.

@@ -14,6 +14,12 @@ const (
 	refusedOutcome      = "an outcome is refused"
 	foreignOutcome      = "an outcome for a replaced cluster is refused"
 	overlappingHandlers = "a task is leased while a handler with a lost lease runs it"
+	reportedDeath       = "a death has its failure task"
+	reportedSecondDeath = "a retried dead letter has a second failure task"
+	expiredDeadLetter   = "a dead letter expires"
+	keptStepValue       = "a finished task keeps a step's value"
+	unstartedRelease    = "a lease is returned as unstarted"
+	finishedContest     = "fair keys compete until the end of a contest"
 )
 
 // loggedBranches returns the beginnings of the messages that the members and the SDK log in their rare branches.
@@ -34,13 +40,17 @@ func loggedBranches() []string {
 	}
 }
 
-// Branches returns the faults and rare events that a long series of seeds must reach. A check proves nothing if its case never arises.
+// Branches returns the faults, rare events and accepted fields that a long series of seeds must reach. A check proves nothing if its
+// case never arises.
 func Branches() []string {
-	all := []string{refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers}
+	all := []string{
+		refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers,
+		reportedDeath, reportedSecondDeath, expiredDeadLetter, keptStepValue, unstartedRelease, finishedContest,
+	}
 	for _, f := range allFaults() {
 		all = append(all, f.name)
 	}
-	return slices.Concat(all, loggedBranches())
+	return slices.Concat(all, loggedBranches(), allFields())
 }
 
 func (l *ledger) branches(log string) map[string]int {

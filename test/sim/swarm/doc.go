@@ -19,4 +19,10 @@
 //   - Progress (run.go). After the last fault, all members recover, a silent session expires, and every queue drains within two minutes.
 //   - Schedules (schedules.go). The seed's last faults are an outage of the schedules' database, and a deploy that outdates their runs.
 //     Within 20 seconds, or ten ticks, of their end, every schedule starts a new run without an operator.
+//
+// Some seeds add one of these loads:
+//
+//   - Mixed (mixed.go). Tasks and queues get every option and setting of the API (generator.go). Every task ends, each death has exactly
+//     one failure task, and finished tasks, dead letters and step values are kept as their queue says (mixed_audit.go).
+//   - Contests (fairness.go). No eligible fair key starves, by turns or by time, and an unstarted release is no redelivery.
 package swarm

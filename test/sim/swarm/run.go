@@ -102,6 +102,7 @@ func (r *run) play() {
 	r.startClients()
 	r.startWorkers()
 	r.startSchedules()
+	finishExtraLoad := r.startExtraLoad()
 	r.sleep(r.ttl / 2)
 	var lanes sync.WaitGroup
 	for lane := range r.lanes {
@@ -114,10 +115,23 @@ func (r *run) play() {
 	r.releaseLevel()
 	r.awaitHealthy()
 	r.checkExpiry()
+	var extra sync.WaitGroup
+	extra.Go(finishExtraLoad)
 	r.awaitWithin(time.Until(drainBy), "all tasks to finish", r.drained)
 	r.checkSchedules()
+	extra.Wait()
 	r.audit()
 	r.checkLog()
+}
+
+func (r *run) startExtraLoad() (finish func()) {
+	switch r.extraLoad {
+	case mixedTasks:
+		return r.startMixedLoad()
+	case contests:
+		return r.startContests()
+	}
+	return func() {}
 }
 
 // await polls until cond returns nil. It is a violation if that takes longer than recoveryTime.

@@ -21,7 +21,11 @@ type settings struct {
 	workers          int // of the SDK
 	lanes            int // the number of faults that can overlap
 	faults           []string
+	extraLoad        string // besides the load of every seed
 }
+
+// The values of settings.extraLoad.
+const noExtraLoad, mixedTasks, contests = "none", "mixed", "contests"
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
@@ -63,5 +67,6 @@ func settingsOf(seed uint64) settings {
 			s.workers = oneOf(random, 4, 12, 24, 24)
 		}
 	}
+	s.extraLoad = oneOf(random, noExtraLoad, contests, mixedTasks, mixedTasks, noExtraLoad)
 	return s
 }

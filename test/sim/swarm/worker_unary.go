@@ -202,7 +202,7 @@ func (w *unaryWorker) report(held *lease, o outcome) bool {
 	case rand.IntN(2) == 0:
 		_, err = w.api.Snooze(ctx, &pb.SnoozeRequest{TaskId: id, Token: token, DelaySeconds: 0.3})
 	default:
-		_, err = w.api.Release(ctx, &pb.ReleaseRequest{TaskId: id, Token: token})
+		_, err = w.api.Release(ctx, &pb.ReleaseRequest{TaskId: id, Token: token, Unstarted: rand.IntN(2) == 0})
 	}
 	switch status.Code(err) {
 	case codes.OK:

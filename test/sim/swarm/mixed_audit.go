@@ -1,0 +1,185 @@
+package swarm
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// expiryTime is how long after its retention a healthy cluster may still have a dead letter.
+const expiryTime = 2 * time.Second
+
+// mixedTask is what the mixed load knows about a task.
+type mixedTask struct {
+	request      *pb.NewTask // nil until the task is acknowledged
+	sent         time.Time
+	acked        moment
+	retry        report          // of its first dead letter
+	spawns       bool            // it may have a child
+	failureTasks map[string]bool // their IDs
+}
+
+// task returns the record of a task. The caller must hold the ledger's mutex.
+func (x *mixedLoad) task(id string) *mixedTask {
+	if x.tasks[id] == nil {
+		x.tasks[id] = &mixedTask{failureTasks: map[string]bool{}}
+	}
+	return x.tasks[id]
+}
+
+func (x *mixedLoad) created(id string, request *pb.NewTask, sent time.Time) {
+	defer x.lock()()
+	t := x.task(id)
+	t.request = request
+	t.sent = sent
+	t.acked = x.now()
+	x.known.parent = id
+	countFields(x.counts, taskOption, request.ProtoReflect())
+}
+
+// sawFailureTask records a task if it reports a failure.
+func (x *mixedLoad) sawFailureTask(id string, failure *pb.FailedTask) {
+	if failure != nil {
+		defer x.lock()()
+		x.task(failure.GetTaskId()).failureTasks[id] = true
+	}
+}
+
+func (x *mixedLoad) spawning(id string) {
+	defer x.lock()()
+	x.task(id).spawns = true
+}
+
+// claimRetry returns true once for each task. It excludes parents, whose retry would also retry their dead children.
+func (x *mixedLoad) claimRetry(id string) bool {
+	defer x.lock()()
+	t := x.task(id)
+	if t.retry.sent || t.spawns {
+		return false
+	}
+	t.retry.sent = true
+	return true
+}
+
+func (x *mixedLoad) retried(id string, result *pb.TaskResult) {
+	defer x.lock()()
+	if result.GetError() != nil {
+		x.task(id).retry.refused = true
+	} else {
+		x.task(id).retry.acked = x.now()
+	}
+}
+
+// auditIfDrained returns an error while a task has yet to finish or expire. Otherwise it checks the tasks of this era.
+func (x *mixedLoad) auditIfDrained() error {
+	began, found := moment{x.currentEra(), time.Now()}, map[string]*pb.Task{}
+	for _, states := range [][]pb.Task_State{nil, {pb.Task_completed, pb.Task_cancelled}} {
+		tasks, err := x.list("", states...)
+		if err != nil {
+			return err
+		}
+		for _, got := range tasks {
+			if !strings.HasPrefix(got.GetQueue(), mixedPrefix) {
+				continue
+			}
+			if states == nil && (got.GetState() != pb.Task_dead_letter || x.isOverdue(got, began)) {
+				return fmt.Errorf("the task {%v} is left", got)
+			}
+			x.sawFailureTask(got.GetId(), got.GetFailure())
+			found[got.GetId()] = got
+		}
+	}
+	defer x.lock()()
+	for id, t := range x.tasks {
+		if !t.acked.precedes(began) {
+			continue
+		}
+		if err := cmp.Or(x.checkDeaths(t, found[id], began), x.checkStepValues(t, found[id])); err != nil {
+			x.violation("%s: %v; it was enqueued as {%v}, and is {%v}", id, err, t.request, found[id])
+		}
+	}
+	return nil
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// isOverdue reports whether a dead letter should have expired.
+func (x *mixedLoad) isOverdue(dead *pb.Task, now moment) bool {
+	defer x.lock()()
+	retention := seconds(x.storage[dead.GetQueue()].GetDeadLetterRetentionSeconds())
+	// The holder of a unique key joins the batch of a duplicate.
+	mayBeNeeded := cmp.Or(dead.GetWorkflowId(), dead.GetBatchId(), dead.GetSpawnedBy(), dead.GetUniqueKey()) != ""
+	if retention == 0 || mayBeNeeded || !x.configured[dead.GetQueue()].precedes(now) {
+		return false
+	}
+	return now.at.Sub(dead.GetFinishedAt().AsTime()) > retention+expiryTime
+}
+
+// mayHaveExpired reports whether a task that died in a queue after the given time can have been deleted.
+func (x *mixedLoad) mayHaveExpired(queue string, after time.Time) bool {
+	for _, holder := range []string{queue, x.storage[queue].GetDeadLetterQueue()} {
+		retention := seconds(x.storage[holder].GetDeadLetterRetentionSeconds())
+		if retention > 0 && time.Since(after) >= retention {
+			return true
+		}
+	}
+	return false
+}
+
+// checkDeaths checks that a task exists unless its retention has passed, and has one failure task for each death. The number of deaths is
+// a range if a retry had no response, or if the task may have been deleted for either reason.
+func (x *mixedLoad) checkDeaths(t *mixedTask, got *pb.Task, began moment) error {
+	queue, handler := t.request.GetQueue(), t.request.GetOnFailure()
+	least := count(got.GetState() == pb.Task_dead_letter)
+	most := least
+	if got == nil {
+		kept := x.storage[queue]
+		trimmed := kept.GetRetentionSeconds() > 0 || kept.GetRetentionBytes() > 0 || kept.GetRetentionTasks() > 0
+		expired := x.mayHaveExpired(queue, t.sent) && t.request.GetRef() == "" && t.request.GetBatchId() == ""
+		if !trimmed && !expired {
+			return errors.New("it is lost")
+		}
+		least, most = count(!trimmed), count(expired)
+		x.counts[expiredDeadLetter] += int(least)
+	}
+	least += count(t.retry.acked.precedes(began))
+	most += count(t.retry.sent && !t.retry.refused)
+	switch {
+	case handler == nil:
+		least, most = 0, 0
+	case x.mayHaveExpired(cmp.Or(handler.GetQueue(), queue), t.sent):
+		least = 0 // a failure task whose leases never arrive can die and expire unseen
+	}
+	x.counts[reportedDeath] += int(least)
+	x.counts[reportedSecondDeath] += int(count(least == 2))
+	if n := uint32(len(t.failureTasks)); n < least || n > most {
+		return fmt.Errorf("it has the failure tasks %v, want %d to %d", t.failureTasks, least, most)
+	}
+	return nil
+}
+
+// checkStepValues checks that a completed task has its step's value if and only if its queue keeps values.
+func (x *mixedLoad) checkStepValues(t *mixedTask, got *pb.Task) error {
+	if got.GetState() != pb.Task_completed || !x.configured[got.GetQueue()].precedes(moment{x.era, t.sent}) {
+		return nil
+	}
+	for _, entry := range got.GetJournal().GetEntries() {
+		if entry.GetKind() != pb.JournalEntry_step {
+			continue
+		}
+		var want []byte
+		if x.storage[got.GetQueue()].GetKeepStepValues() {
+			want = stepValue(got.GetId())
+			x.counts[keptStepValue]++
+		}
+		if !bytes.Equal(entry.GetValue(), want) {
+			return fmt.Errorf("its step has the value %q, want %q", entry.GetValue(), want)
+		}
+	}
+	return nil
+}
