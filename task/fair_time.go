@@ -3,7 +3,7 @@ package task
 // With FairnessTime, a free slot goes to the fair key with the best standing: the lowest load, and then the lowest reading. Turns only
 // break ties. ADR 10 gives the reasons.
 //
-// A key is active while it has a running task, or a pending task that neither a hold nor a limit of the key keeps back. Each active key
+// A key is active while it has a running task, or a pending task while the key is neither held nor throttled. Each active key
 // has a reading on its queue's fairClock. It starts at the clock, and advances by the time of each lease, divided by the key's weight.
 
 const (

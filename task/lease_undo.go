@@ -74,7 +74,7 @@ func (m *Machine) canUndo(r *record, o *Outcome) bool {
 	return r.order != 0 && !o.UsedSteps && m.lastProgress(r) == m.tasks.extra(r).started
 }
 
-// undoLease makes a running task what it was before its lease, and returns its new state. Its fair key does not get its turn back.
+// undoLease restores the fields that a task had before its lease, and returns its new state. Its fair key does not get its turn back.
 func (m *Machine) undoLease(s slot, r *record) State {
 	before := m.undo.before[r.id]
 	m.undo.inProgress = true

@@ -19,8 +19,8 @@ const (
 	minReview = 2 * time.Millisecond
 )
 
-// pace measures handlers to decide how many tasks to prefetch, and how long they may wait. sdk/conformance/prefetch.json holds all SDKs to
-// the same rule. It counts handler time, because a slow network is no reason to return tasks.
+// pace measures handlers to decide how many tasks to prefetch, and how long they may wait. sdk/conformance/prefetch.json tests the rule in
+// all SDKs. The rule counts handler time, because a slow network is no reason to return tasks.
 type pace struct {
 	slots int
 	fixed *int // Config.Prefetch

@@ -17,13 +17,13 @@ type candidate struct {
 	turnOnly  bool // it takes no other candidate's turn
 
 	dealt int // tasks that it has been dealt
-	rank  int // tasks that were dealt before its first
+	rank  int // tasks that were dealt before its first task
 }
 
 // deal divides tasks among candidates, which are in round-robin order. Each task goes to the candidate whose turn it is, unless the next
 // worker relieves it. Either way, the turn advances by one, so no worker gets more than two turns in a round.
 //
-// It returns the candidates that got tasks, in the order of their first, because a rate limit may leave nothing for later commands.
+// It returns the candidates that got tasks, ordered by their first task, because a rate limit may leave nothing for later commands.
 func deal(candidates []candidate) []candidate {
 	if len(candidates) == 1 {
 		only := &candidates[0]

@@ -1,7 +1,7 @@
 """Decides how many tasks a worker prefetches, and how long they may wait.
 
-`sdk/conformance/prefetch.json` holds all SDKs to the same rule. It counts handler time, because a slow network is no reason to
-return tasks.
+`sdk/conformance/prefetch.json` tests the rule in all SDKs. The rule counts handler time, because a slow network is no reason
+to return tasks.
 """
 
 from __future__ import annotations

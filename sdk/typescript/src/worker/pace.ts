@@ -16,8 +16,8 @@ const SIZE_DECAY = 15 / 16;
 const MAX_KINDS = 1_000;
 
 /**
- * Measures handlers to decide how many tasks to prefetch, and how long they may wait. `sdk/conformance/prefetch.json` holds all SDKs to
- * the same rule. It counts handler time, because a slow network is no reason to return tasks.
+ * Measures handlers to decide how many tasks to prefetch, and how long they may wait. `sdk/conformance/prefetch.json` tests the rule in
+ * all SDKs. The rule counts handler time, because a slow network is no reason to return tasks.
  */
 export class Pace {
   /** The number of finished tasks, which decays with handler time. */
