@@ -44,6 +44,7 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 		}
 		examined++
 		if examined == maxCandidates {
+			l.advancePast(place) // if there is no candidate, the next search continues here
 			turns = len(candidates)
 			break
 		}
