@@ -26,7 +26,8 @@ func (c *Client) RequireFeatureLevel(ctx context.Context, level uint32, what str
 	switch {
 	case err == nil && current < level:
 		return &Error{Code: codes.FailedPrecondition, Reason: reasonLevel, Message: fmt.Sprintf(
-			"%s requires feature level %d, and the cluster is at level %d: upgrade all servers", what, level, current)}
+			"%s requires feature level %d, and the cluster is at level %d: upgrade all servers, and raise any --max-feature-level",
+			what, level, current)}
 	case err != nil && !errors.Is(err, ErrDenied) && fromError(err).Code != codes.Unimplemented:
 		return err
 	}

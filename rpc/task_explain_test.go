@@ -119,10 +119,11 @@ func TestExplainFollowsTheSchedulingSettings(t *testing.T) {
 		says      string
 		estimates bool
 	}{
-		"turns":       {&pb.QueueSettings{MaxAttempts: 1}, "2 keys take turns", true},
-		"time":        {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum()}, "2 keys share the workers' time", false},
-		"time, rate":  {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum(), Rate: &pb.Rate{Tasks: 100}}, "2 keys take turns", true},
-		"begun first": {&pb.QueueSettings{BegunFirst: new(true)}, "work that has begun goes first", false},
+		"turns":        {&pb.QueueSettings{MaxAttempts: 1}, "2 keys take turns", true},
+		"time":         {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum()}, "2 keys share the workers' time in queue q; its key has 0 running", false},
+		"time to live": {&pb.QueueSettings{TtlSeconds: 60}, "it expires unless it starts by", true},
+		"time, rate":   {&pb.QueueSettings{Fairness: pb.QueueSettings_time.Enum(), Rate: &pb.Rate{Tasks: 100}}, "2 keys take turns", true},
+		"begun first":  {&pb.QueueSettings{BegunFirst: new(true)}, "woken tasks go before the backlog", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {

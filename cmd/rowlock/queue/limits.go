@@ -39,7 +39,7 @@ func (l *limitFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&l.keyMaxRunning, "key-max-running", "", "maximum concurrent tasks per fair key, or none")
 	flags.StringVar(&l.keyRate, "key-rate", "", "maximum start rate per fair key, or none")
 	flags.Uint32Var(&l.keyBurst, "key-rate-burst", 0, "burst size for --key-rate (default: the number in --key-rate)")
-	flags.StringSliceVar(&l.weights, "fair-weight", nil, "tasks per turn, as key=n,…; replaces all weights; none resets them to 1")
+	flags.StringSliceVar(&l.weights, "fair-weight", nil, "shares of the turns or time, as key=n,…; replaces all weights; none resets them to 1")
 	flags.StringVar(&l.fairness, "fairness", "",
 		"what fair keys share: turns, or the workers' time; a queue with a --rate keeps turns (default turns)")
 	flags.BoolVar(&l.begunFirst, "begun-first", false,
@@ -158,7 +158,7 @@ func fairWeights(list []string) (map[string]uint32, error) {
 		i := strings.LastIndex(item, "=")
 		n, err := strconv.ParseUint(input.Trim(item[i+1:]), 10, 32)
 		if i < 0 || err != nil || n == 0 {
-			return nil, cli.Usagef("--fair-weight %q: want a fair key and its weight, such as acme=5", item)
+			return nil, cli.Usagef("--fair-weight %q: want a fair key and its weight from 1 to 1,000, such as acme=5", item)
 		}
 		weights[input.Trim(item[:i])] = uint32(n)
 	}

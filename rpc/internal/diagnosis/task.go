@@ -465,6 +465,7 @@ func (v explainer) turn(t *task.Task, place task.Place) *pb.Reason {
 		predictable = false // the start depends on how long the other keys' tasks take
 		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys share the workers' time in queue %s",
 			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
+		text += fmt.Sprintf("; its key has %d running", v.FairKey(t.Queue, t.FairKey).Running)
 	case place.Keys > 1: // assume that each key is served once per round
 		ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
 		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
@@ -474,12 +475,15 @@ func (v explainer) turn(t *task.Task, place task.Place) *pb.Reason {
 	}
 	if q.Settings.BegunFirst {
 		predictable = false
-		text += "; work that has begun goes first (begun_first)"
+		text += "; new children and woken tasks go before the backlog (begun_first)"
 	}
 	r := &pb.Reason{Code: "waits_for_turn", Position: ahead}
 	if d := v.Pace(t.Queue).For(ahead); predictable && d > 0 && ahead > 0 {
 		r.Until = message.Timestamp(v.Now() + d)
 		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(v.Now()+d))
+	}
+	if t.ExpiresAt != 0 {
+		text += fmt.Sprintf("; it expires unless it starts by %s", clock(t.ExpiresAt))
 	}
 	r.Message = text
 	return r
