@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from types import ModuleType
 from typing import Any
 
-from rowlock import logs, periodic
+from rowlock import _handlers, logs, periodic
 from rowlock._runner import hosting
 from rowlock.discovery import discover
 from rowlock.tasks import Task, defined
@@ -30,10 +30,10 @@ def load(options: argparse.Namespace) -> Worker:
         if len(found) > 1:
             raise UsageError(f"{target} is a Worker, which cannot be combined with other targets")
     else:
-        worker = Worker(dict.fromkeys(task for tasks in found if isinstance(tasks, list) for task in tasks))
+        worker = Worker(_handlers.select(*(tasks for tasks in found if isinstance(tasks, list))))
         if any(":" not in target for target in options.targets):
             hosting(worker).modules_from = "the command"
-    defaults = Worker(hosting(worker).listed())
+    defaults = Worker(hosting(worker).selection())
     limits = worker.max_running
     for name, value in options.fallback_settings.items():
         if getattr(worker, name) == getattr(defaults, name):
@@ -63,8 +63,10 @@ def find(target: str) -> Worker | list[Task[..., Any, Any]]:
     elif isinstance(value, (list, tuple, set, frozenset)):
         candidates = value
     found = [t for t in candidates if isinstance(t, Task)]
-    if not found and isinstance(value, ModuleType):
-        found = discover(value.__name__)
+    if isinstance(value, ModuleType):
+        found = _handlers.Selection(found, discovered=found) if found else discover(value.__name__)
+    elif isinstance(value, _handlers.Selection):
+        found = value
     if not found:
         advice = "decorate a function with @task ('from rowlock import task')"
         if modules := sorted({t.__module__ for t in defined.values()}):

@@ -1,6 +1,7 @@
 """Decides which kinds and queues a worker serves, and which function runs a task.
 
-A failure handler is *implied* if a worker runs it only because one of its listed tasks names it. Implied handlers may share a kind.
+A failure handler is *implied* if one of the worker's tasks names it, and the user has not passed it explicitly: it was at most
+discovered in a module. The worker's other functions are *listed*. Implied handlers may share a kind.
 """
 
 from __future__ import annotations
@@ -20,6 +21,29 @@ MAX_PLAIN_KINDS = 100  # that every server accepts
 MAX_KINDS = 1000  # from feature level 11
 
 
+class Selection(list[AnyTask]):
+    """The tasks for a worker. Those in `discovered` were found in a module, and not passed explicitly."""
+
+    def __init__(self, tasks: Iterable[AnyTask], discovered: Iterable[AnyTask] = ()) -> None:
+        super().__init__(tasks)
+        self.discovered = set(discovered)
+
+
+def select(*groups: Iterable[AnyTask]) -> Selection:
+    """Combine groups of tasks. A task counts as discovered unless some group passes it explicitly."""
+    selections = [group if isinstance(group, Selection) else Selection(group) for group in groups]
+    tasks = dict.fromkeys(t for group in selections for t in group)
+    explicit = {t for group in selections for t in group if t not in group.discovered}
+    return Selection(tasks, discovered=tasks.keys() - explicit)
+
+
+def unlisted(tasks: Selection) -> list[AnyTask]:
+    """Return the discovered handlers that a task names. One with an ordinary task's kind stays listed, for `by_kind` to refuse."""
+    named = tasks.discovered.intersection(map(named_by, tasks))
+    ordinary = by_kind(t for t in tasks if not isinstance(t, FailureFunction))
+    return [t for t in tasks if t in named and ordinary.keys().isdisjoint((t.kind, *t.aliases))]
+
+
 def by_kind(tasks: Iterable[AnyTask]) -> dict[str, AnyTask]:
     """Return the task of each kind and alias."""
     found: dict[str, AnyTask] = {}
@@ -28,7 +52,7 @@ def by_kind(tasks: Iterable[AnyTask]) -> dict[str, AnyTask]:
             other = found.setdefault(kind, t)
             if other.fn is not t.fn:
                 both = f"{_kinds.path_of(other.fn)} and {_kinds.path_of(t.fn)}"
-                raise InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kinds.ADVICE}")
+                raise InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kinds.collision_advice(t)}")
     return found
 
 
@@ -38,9 +62,10 @@ def named_by(task: AnyTask) -> FailureFunction | None:
     return handler if isinstance(handler, FailureFunction) else None
 
 
-def implied_by(listed: Mapping[str, AnyTask]) -> dict[str, AnyTask]:
-    """Return an implied handler for each kind and alias that is not listed. A handler with its own queue is not implied."""
-    handlers = [handler for handler in map(named_by, listed.values()) if handler and not handler.queue]
+def implied_by(listed: Mapping[str, AnyTask], discovered: Iterable[AnyTask]) -> dict[str, AnyTask]:
+    """Return an implied handler for each kind and alias that is not listed. One with its own queue must be in `discovered`."""
+    named = [handler for handler in map(named_by, listed.values()) if handler and not handler.queue]
+    handlers = [*named, *discovered]  # the last of a kind is the fallback in `choose`
     return {kind: handler for handler in handlers for kind in (handler.kind, *handler.aliases) if kind not in listed}
 
 

@@ -15,7 +15,7 @@ from rowlock.errors import InvalidError, RowlockError
 
 log = logging.getLogger("rowlock")
 
-ADVICE = "rename one with @task(kind=…), or include the module with @task(qualified=True) or ROWLOCK_QUALIFIED_KINDS=1"
+_MAX_LOGGED_NAMES = 3
 
 
 class Declaration(NamedTuple):
@@ -30,6 +30,7 @@ class Declared(Protocol):
     """A `Task`."""
 
     _declaration: Declaration
+    _decorator: str
 
 
 def declared(task: Declared) -> Declaration:
@@ -74,12 +75,18 @@ def path_of(fn: Any) -> str:
     return f"{_module(fn)}.{getattr(fn, '__qualname__', type(fn).__name__)}"
 
 
-def warn_of_collision(kind: str, old: Any, new: Any) -> None:
+def collision_advice(task: Declared) -> str:
+    """Return how to give a task another kind."""
+    name = task._decorator  # noqa: SLF001
+    return f"rename one with @{name}(kind=…), or include the module with @{name}(qualified=True) or ROWLOCK_QUALIFIED_KINDS=1"
+
+
+def warn_of_collision(kind: str, old: Any, new: Any, advice: str) -> None:
     """Log that two functions have the same kind, unless one redefines the other, as a reload or a test does."""
     first, second = path_of(inspect.unwrap(old)), path_of(inspect.unwrap(new))
     is_local = "<locals>" in first + second and _module(old) == _module(new)
     if first != second and not is_local:
-        log.warning("%s and %s are both of the kind %r, so either may get the other's tasks: %s", first, second, kind, ADVICE)
+        log.warning("%s and %s are both of the kind %r, so either may get the other's tasks: %s", first, second, kind, advice)
 
 
 def warn_of_waiting(pages: Callable[..., Iterator[dict[str, Any]]], queues: list[str], names: list[str]) -> None:
@@ -91,4 +98,7 @@ def warn_of_waiting(pages: Callable[..., Iterator[dict[str, Any]]], queues: list
             if task := next(pages("/v1/tasks", "tasks", query | {"queue": queue}), None):
                 log.warning("task %s waits as %r, the plain name of a qualified task. %s", task["id"], task["kind"], advice)
     except RowlockError as e:
-        log.warning("cannot check for tasks that wait under the plain names %s (%s). %s", ", ".join(names), e, advice)
+        shown = ", ".join(names[:_MAX_LOGGED_NAMES])
+        if len(names) > _MAX_LOGGED_NAMES:
+            shown += f" and {len(names) - _MAX_LOGGED_NAMES} more"
+        log.warning("cannot check for tasks that wait under the plain names %s (%s). %s", shown, e, advice)

@@ -64,8 +64,8 @@ class Application:
 class Hosting:
     """What the worker commands can ask of a `Worker`, and tell it."""
 
-    listed: Callable[[], Sequence[Task[..., Any, Any]]]
-    """Its tasks, without the failure handlers that they imply."""
+    selection: Callable[[], Sequence[Task[..., Any, Any]]]
+    """The tasks that it was given, from which a copy can be made."""
     queues: Callable[[], Mapping[str, int]]
     settings: Callable[[], Settings]
     announce: Callable[[str], None]

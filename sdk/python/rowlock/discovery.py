@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
+from rowlock._handlers import Selection
 from rowlock.tasks import Task
 
 
@@ -16,9 +17,11 @@ def discover(*names: str) -> list[Task[..., Any, Any]]:
     """Import the given modules and every `tasks` module or package below them, and return their tasks.
 
     `discover("shop")` imports `shop.tasks`, `shop.billing.tasks` and `shop.mail.tasks.digest`, but not `shop.views`.
+    A `Worker` treats the result like modules of the worker command. In a copy of it, every failure handler counts as listed.
     """
     modules = [module for name in names for module in _import(name)]
-    return list(dict.fromkeys(value for module in modules for value in vars(module).values() if _is_task(value)))
+    tasks = dict.fromkeys(value for module in modules for value in vars(module).values() if _is_task(value))
+    return Selection(tasks, discovered=tasks)
 
 
 def _is_task(value: object) -> bool:

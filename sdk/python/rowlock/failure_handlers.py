@@ -23,6 +23,8 @@ _SETTINGS = ("kind", "queue", "retry_on", "qualified", "aliases", "supplied")
 class FailureFunction(Task[..., Any, Any]):
     """A function that `@failure_handler` has declared. Only the servers enqueue its tasks."""
 
+    _decorator = "failure_handler"
+
     def __init__(
         self, fn: Callable[..., Any], kind: str = "", queue: str = "", *, retry_on: RetryOn | None = None,
         qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),

@@ -37,6 +37,8 @@ class Task(Generic[P, C, R]):
     or a TypedDict, that object is the payload. `new` and `enqueue` raise `InvalidError` for a value that would lose data.
     """
 
+    _decorator = "task"
+
     def __init__(
         self, fn: Callable[P, C], kind: str = "", options: TaskOptions | None = None, client: Client | None = None,
         *, retry_on: RetryOn | None = None, qualified: bool | None = None, aliases: str | Sequence[str] | None = None,
@@ -134,7 +136,7 @@ def define(made: Task[..., Any, Any]) -> None:
     """Add a task to `defined`."""
     for name in (made.kind, *made.aliases):
         if name in defined:
-            _kinds.warn_of_collision(name, defined[name].fn, made.fn)
+            _kinds.warn_of_collision(name, defined[name].fn, made.fn, _kinds.collision_advice(made))
         defined[name] = made
 
 

@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
-from rowlock import _api, _app, _dev_server, _django, _kinds, _test_client, outbox
+from rowlock import _api, _app, _dev_server, _django, _handlers, _kinds, _test_client, outbox
 from rowlock._handler_errors import HandlerErrors
 from rowlock._runner import hosting
 from rowlock.client import Client, default_client
@@ -162,15 +162,16 @@ class Server:
 
     def _copies(self, targets: tuple[Target, ...], errors: HandlerErrors, until_empty: bool) -> list[Worker]:
         """Return a new worker for each worker among the targets, and one for all their tasks."""
-        workers, tasks = [], []
+        workers, groups = [], []
         for target in targets:
             found = _app.find(target) if isinstance(target, str) else target
             if isinstance(found, Worker):
                 workers.append(found)
             elif isinstance(found, (Task, list)):
-                tasks += found if isinstance(found, list) else [found]
+                groups.append(found if isinstance(found, list) else [found])
             else:
                 raise TypeError(f"expected a Worker, a task or the name of a module, not {found!r}")
+        tasks = _handlers.select(*groups)
         if tasks or not workers:
             workers.append(Worker(tasks))
         self._connect_application()  # the imports may have added clients
@@ -204,7 +205,7 @@ def _copy(worker: Worker, errors: HandlerErrors, **changes: Any) -> Worker:
     """Return a worker with the same settings that has not run yet."""
     settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
     new = copy.copy(worker)
-    Worker.__init__(new, hosting(worker).listed(), **settings | changes)
+    Worker.__init__(new, hosting(worker).selection(), **settings | changes)
     hosting(new).in_test, hosting(new).on_failure = True, errors.add
     return new
 

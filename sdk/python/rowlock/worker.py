@@ -87,8 +87,10 @@ class Worker:
         - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
         - `step_as_run`: treat every call of the deprecated `steps.step` as one of `steps.run`.
         """
-        listed = _handlers.by_kind(tasks)
-        self._implied = _handlers.implied_by(listed)
+        selection = _handlers.select(tasks)
+        self._unlisted = _handlers.unlisted(selection)
+        listed = _handlers.by_kind(t for t in selection if t not in self._unlisted)
+        self._implied = _handlers.implied_by(listed, self._unlisted)
         self.handlers = listed | self._implied
         if not self.handlers:
             raise errors.InvalidError("a worker needs at least one task: a function with @task")
@@ -122,7 +124,7 @@ class Worker:
         """Whether an operator drained it. Restarting it immediately would undo the drain."""
         self._stop = threading.Event()
         self._executor: InProcessExecutor | None = None
-        self._hosting = Hosting(self._listed, self._weights, self._settings, self._announce, self._stop)
+        self._hosting = Hosting(self._selection, self._weights, self._settings, self._announce, self._stop)
         self._settings()
 
     @property
@@ -160,8 +162,9 @@ class Worker:
         if self.forward_signals:
             signals.pass_on()
 
-    def _listed(self) -> list[Task[..., Any, Any]]:
-        return [t for kind, t in self.handlers.items() if t is not self._implied.get(kind)]
+    def _selection(self) -> list[Task[..., Any, Any]]:
+        listed = [t for kind, t in self.handlers.items() if t is not self._implied.get(kind)]
+        return _handlers.Selection(listed + self._unlisted, discovered=self._unlisted)
 
     def _handler_for(self, running: RunningTask) -> Task[..., Any, Any] | None:
         return _handlers.choose(running, self.handlers, self._implied.values())
@@ -177,7 +180,8 @@ class Worker:
     def _weights(self) -> dict[str, int]:
         if self.queues is not None:
             return self.queues
-        return dict.fromkeys(sorted(_handlers.queues_of(self.handlers.values())), 1)
+        tasks = [*self.handlers.values(), *self._unlisted]  # handlers of one kind can have different queues
+        return dict.fromkeys(sorted(_handlers.queues_of(tasks)), 1)
 
     def _settings(self) -> Settings:
         weights = self._weights()

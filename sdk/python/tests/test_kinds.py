@@ -72,6 +72,11 @@ class Kinds(Case):
             run(client)
         self.assertIn("cannot check for tasks that wait under the plain names expire", logs.output[0])
 
+        many = [self.define("shop", f"job{i:03}", qualified=True) for i in range(130)]
+        with self.assertLogs("rowlock", "WARNING") as logs, Client(server.address, token=token["secret"]) as client:
+            Worker(many, client, until_empty=True).run()
+        self.assertIn("the plain names job000, job001, job002 and 127 more (", logs.output[0])
+
     def test_the_commands_name_imported_tasks_that_they_do_not_serve(self):
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, "app.py").write_text("import rowlock, mail\n@rowlock.task\ndef ship(): ...")
