@@ -75,7 +75,9 @@ export function ofProxy(member: Member, { status, body, retryAfter }: Response):
     .replace(/\s+/g, " ")
     .trim()
     .slice(0, 200);
-  const text = `${member} returned HTTP ${status}, which is not a Rowlock response${excerpt && `: ${excerpt}`}`;
+  // A member also returns a plain 503 until it has a cluster.
+  const origin = status === 503 ? "" : ", which is not a Rowlock response";
+  const text = `${member} returned HTTP ${status}${origin}${excerpt && `: ${excerpt}`}`;
   if (status === 400 && /to an HTTPS server|sent to HTTPS port/.test(excerpt)) {
     return setup("denied", `the server at ${member} requires TLS: write https://, and name its authority with tls.ca`);
   }

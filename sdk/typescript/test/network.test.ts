@@ -54,6 +54,13 @@ describe("a call", { timeout: 60_000 }, () => {
     assert.equal(new Set(seen.map((s) => s.body.request_id)).size, 1);
   });
 
+  it("reports the plain 503 of a starting member without blaming a proxy", async () => {
+    const starting = (res: ServerResponse): void => void res.writeHead(503).end("this server waits for its cluster\n");
+    const { url } = await serve(starting);
+    const client = new Client({ addrs: url, logger: null, retryFor: 0 });
+    await assert.rejects(client.queues.get("mail"), /returned HTTP 503: this server waits for its cluster/);
+  });
+
   it("that shares a request is not sent separately if the token is invalid or the outcome is unknown", async () => {
     for (const [code, ...answers] of [
       ["denied", refuse(401, "unauthenticated", 16)],
