@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from rowlock import _kinds
+from rowlock import _kinds, failure_handlers
 from rowlock.errors import InvalidError
 from rowlock.failure_handlers import FailureFunction, for_failures_of
 from rowlock.running import RunningTask
@@ -64,7 +64,7 @@ def named_by(task: AnyTask) -> FailureFunction | None:
 
 def implied_by(listed: Mapping[str, AnyTask], discovered: Iterable[AnyTask]) -> dict[str, AnyTask]:
     """Return an implied handler for each kind and alias that is not listed. One with its own queue must be in `discovered`."""
-    named = [handler for handler in map(named_by, listed.values()) if handler and not handler.queue]
+    named = failure_handlers.named_by(listed.values())
     handlers = [*named, *discovered]  # the last of a kind is the fallback in `choose`
     return {kind: handler for handler in handlers for kind in (handler.kind, *handler.aliases) if kind not in listed}
 

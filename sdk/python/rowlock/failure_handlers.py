@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn, overload
 
 from rowlock._values import hints
@@ -89,6 +89,12 @@ def failure_handler(fn: Any = None, /, **settings: Any) -> Any:
         return made
 
     return make if fn is None else make(fn)
+
+
+def named_by(tasks: Iterable[Task[..., Any, Any]]) -> list[FailureFunction]:
+    """Return the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do."""
+    named = (t.default_options.get("on_failure") for t in tasks)
+    return [handler for handler in named if isinstance(handler, FailureFunction) and not handler.queue]
 
 
 def for_failures_of(failed: Task[..., Any, Any], handler: FailureFunction) -> FailureFunction:
