@@ -38,10 +38,10 @@ def select(*groups: Iterable[AnyTask]) -> Selection:
 
 
 def unlisted(tasks: Selection) -> list[AnyTask]:
-    """Return the discovered handlers that a task names. One with an ordinary task's kind stays listed, for `by_kind` to refuse."""
+    """Return the discovered handlers that a task names. One with a listed function's kind stays listed, for `by_kind` to refuse."""
     named = tasks.discovered.intersection(map(named_by, tasks))
-    ordinary = by_kind(t for t in tasks if not isinstance(t, FailureFunction))
-    return [t for t in tasks if t in named and ordinary.keys().isdisjoint((t.kind, *t.aliases))]
+    listed = by_kind(t for t in tasks if t not in named)
+    return [t for t in tasks if t in named and listed.keys().isdisjoint((t.kind, *t.aliases))]
 
 
 def by_kind(tasks: Iterable[AnyTask]) -> dict[str, AnyTask]:

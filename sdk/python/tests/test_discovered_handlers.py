@@ -67,7 +67,6 @@ class DiscoveredHandlers(unittest.TestCase):
             ([Worker(discover("orders"))], OWN),
             (["orders", "orders:failed"], dict.fromkeys(OWN, "orders")),
             (["orders:send", "orders:charge", "replacement"], dict.fromkeys(OWN, "replacement")),
-            (["orders", "replacement"], dict.fromkeys(OWN, "replacement")),
             (["invoices", "orders"], OWN),
             (["refunds", "parcels"], {"refund": "refunds", "ship": "parcels"}),
         ]
@@ -100,8 +99,9 @@ class DiscoveredHandlers(unittest.TestCase):
             self.assertEqual(info["kinds"], kinds)
             self.assertEqual([q["queue"] for q in info["queues"]], queues)
 
-    def test_a_handler_cannot_share_its_kind_with_an_ordinary_task(self) -> None:
-        self.assertRaisesRegex(InvalidError, "two tasks are of the kind 'failed'", Worker, discover("invoices", "ordinary"))
+    def test_a_handler_cannot_share_its_kind_with_a_listed_function(self) -> None:
+        for module in ("ordinary", "replacement"):
+            self.assertRaisesRegex(InvalidError, "two tasks are of the kind 'failed'", Worker, discover("invoices", module))
 
     def test_the_advice_names_the_handlers_decorator(self) -> None:
         with self.assertLogs("rowlock") as logs:
