@@ -189,7 +189,8 @@ class Session:
                 self._outbox += outcomes
                 self._limit = limit
                 self._poll_limit = poll_limit
-                self._changed.notify()
+                if self._outbox or poll_limit > self._claimed:  # the limit changes with almost every task
+                    self._changed.notify()
 
     def mark_started(self, lease: Lease) -> None:
         """Report with the next heartbeat that the handler runs, so that a death of the worker counts against the task."""
