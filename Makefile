@@ -36,11 +36,13 @@ export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SH
 # `make lint` runs vet.
 GO_TEST := go test -count=1 -vet=off -ldflags='-s -w'
 
-# Compiling dominates the time of `make test` with empty caches, so it links only two test binaries: the simulated clusters, and the state
-# machine with these tests.
-CORE_TASK := ^Test(Transcripts|Model)$$
-CORE_TEST := env GOGC=400 $(GO_TEST) -json -short -shuffle=on -timeout 30m
-REPORT    := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
+# `make test` must take no longer than `make demo` with empty caches. It runs all tests of CORE_WHOLE, which `make go-test` therefore omits,
+# those of CORE_STORE except the system tests, and the tests of the state machine that match CORE_TASK.
+CORE_WHOLE := ./test/sim ./client ./worker ./worker/steps ./task/cron ./task/filter
+CORE_STORE := ./store ./store/archive ./store/wal
+CORE_TASK  := ^Test(Transcripts|Model)$$
+CORE_TEST  := env GOGC=400 $(GO_TEST) -json -short -shuffle=on -timeout 30m
+REPORT     := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
 # The packages and the names of the tests that run only before a release.
 SLOW_PACKAGES = $(sort $(shell awk '/^\./ {print $$1}' .ci/slow-tests))
@@ -114,7 +116,7 @@ build: ## Build bin/rowlock
 
 .PHONY: version
 version: ## Copy cmd/rowlock/VERSION to the SDKs, the chart, the manifests, the release configuration and the links to the manual
-	go test -count=1 ./test/release -run '^TestVersionCopies$$' -update
+	go test -count=1 -tags system ./test/release -run '^TestVersionCopies$$' -update
 
 .PHONY: release
 release: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Build the archives, Debian packages, wheels, npm packages, SBOMs and checksums in bin/release
@@ -167,9 +169,10 @@ vulnerabilities: $(TOOLS)/govulncheck ## Report reachable known vulnerabilities 
 
 .PHONY: test test-quick
 test-quick: test
-test: ## Test simulated clusters under faults, and the state machine against its model
-	@GOGC=400 go list -test -export ./test/sim ./task >/dev/null # compiles both in parallel
-	@{ $(CORE_TEST) -run '$(CORE_TASK)' ./task && .ci/in-memory $(CORE_TEST) ./test/sim; } | $(REPORT)
+test: build ## Test simulated clusters under faults, the state machine against its model, the storage and the Go SDK
+	@GOGC=400 go list -test -export ./task $(CORE_WHOLE) $(CORE_STORE) >/dev/null # compiles them in parallel
+	@export ROWLOCK_BINARY=$(CURDIR)/bin/rowlock; \
+	  { $(CORE_TEST) -run '$(CORE_TASK)' ./task && .ci/in-memory $(CORE_TEST) $(CORE_WHOLE) $(CORE_STORE); } | $(REPORT)
 	@echo
 	@echo 'Not run: the other Go tests, the end-to-end tests and the race detector.'
 	@echo '  Run them with: make test-all'
@@ -178,8 +181,8 @@ test: ## Test simulated clusters under faults, and the state machine against its
 
 .PHONY: test-all go-test slow-test
 test-all: test go-test slow-test ## Run the short tests of all Go packages and all end-to-end tests
-go-test: race-note ## Run them without test/sim and .ci/slow-tests; raftfsm with the race detector (PACKAGES=./store)
-	@PACKAGES="$${PACKAGES:-$$(go list ./... | grep -v '/test/sim$$')}" SKIP='$(SLOW_TESTS)' .ci/test $(RACE_CORE) -short -timeout 40m
+go-test: race-note ## Run them without .ci/slow-tests and the packages that `make test` covers; raftfsm with the race detector (PACKAGES=./store)
+	@PACKAGES="$${PACKAGES:-$$(go list ./... | grep -vxFf <(go list $(CORE_WHOLE)))}" SKIP='$(SLOW_TESTS)' .ci/test $(RACE_CORE) -short -timeout 40m
 slow-test: ## Run the tests in .ci/slow-tests (PACKAGES=./test/runbook)
 	@PACKAGES="$${PACKAGES:-$(SLOW_PACKAGES)}" .ci/test -race=false -short -timeout 60m -run '$(SLOW_TESTS)'
 
@@ -203,7 +206,7 @@ test-privileged: race-note ## Run the tests that need root (full disks, power lo
 
 .PHONY: test-full
 test-full: race-note ## Run all tests at full length
-	@.ci/test $(RACE) -timeout 60m
+	@ROWLOCK_TEST_LONG=1 .ci/test $(RACE) -timeout 60m
 
 .PHONY: test-packages
 test-packages: ## Install the Debian packages that the tests of .ci/run need (as root)
@@ -234,7 +237,7 @@ faultinject-lint:
 
 .PHONY: platforms-test
 platforms-test: ## Cross-compile the public packages for every supported platform
-	$(GO_TEST) -v -timeout 1h ./test/archtest -run '^TestPlatforms$$' -compile
+	ROWLOCK_TEST_LONG=1 $(GO_TEST) -v -timeout 1h ./test/archtest -run '^TestPlatforms$$' -compile
 
 .PHONY: tidy
 tidy: ## Run go mod tidy in every module
@@ -312,7 +315,7 @@ web-test: web-lint web-unit-test $(TOOLS)/golangci-lint ## Test the dashboard an
 outbox-test: build ## Test the outbox and the import from PostgreSQL (as root on Debian, installs PostgreSQL if missing)
 	@.ci/packages postgresql
 	@export ROWLOCK_BINARY=$(CURDIR)/bin/rowlock; \
-	  { $(GO_TEST) -json -run 'Outbox|ImportPostgres' ./test/e2e && cd test/outbox && $(GO_TEST) -short -json ./...; } | $(REPORT)
+	  { $(GO_TEST) -json -tags system -run 'Outbox|ImportPostgres' ./test/e2e && cd test/outbox && $(GO_TEST) -short -json ./...; } | $(REPORT)
 
 .PHONY: moving-test
 moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, and the peer benchmarks (as root on Debian, installs the peers if missing)
@@ -388,7 +391,7 @@ behavior-setup: build
 .PHONY: examples-test steps-test
 steps-test: examples-test
 examples-test: build ## Run the programs in examples/; those with durable steps while workers and the leader are killed
-	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -tags examples -run 'Examples?$$' ./test/e2e
+	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -tags system,examples -run 'Examples?$$' ./test/e2e
 
 examples/agent/typescript/node_modules: examples/agent/typescript/package-lock.json
 	cd examples/agent/typescript && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
@@ -475,7 +478,7 @@ build-faultinject: ## Build bin/rowlock-faultinject, whose clock tests can shift
 
 .PHONY: sim
 sim: ## Run simulated clusters in fake time under random faults (SIM_FLAGS='-for 24h -seed 7')
-	.ci/in-memory $(GO_TEST) -v -timeout 0 ./test/sim -run '^TestSeeds$$' $(SIM_FLAGS)
+	ROWLOCK_TEST_LONG=1 .ci/in-memory $(GO_TEST) -v -timeout 0 ./test/sim -run '^TestSeeds$$' $(SIM_FLAGS)
 
 .PHONY: chaos
 chaos: build-faultinject ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')
@@ -523,14 +526,14 @@ rules-test: $(TOOLS)/golangci-lint ## Test the alerting rules with Prometheus' r
 	cd test/rules && $(LINT)
 	@command -v promtool >/dev/null || [ -x $(TOOLS)/promtool ] || .ci/prometheus $(TOOLS)
 	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
-	PATH="$$PATH:$(TOOLS)" go test -count=1 ./test/workloads
+	PATH="$$PATH:$(TOOLS)" go test -count=1 -tags system ./test/workloads
 
 .PHONY: dashboards-test
 dashboards-test: ## Test the dashboards and alerts with a Prometheus that scrapes a cluster, and Alertmanager (on Debian, gets them if missing)
 	@command -v prometheus >/dev/null || [ -x $(TOOLS)/prometheus ] || .ci/prometheus $(TOOLS)
 	@.ci/packages prometheus-alertmanager
 	@command -v prometheus-alertmanager >/dev/null || { echo 'install the package prometheus-alertmanager' >&2; exit 1; }
-	PATH="$$PATH:$(TOOLS)" go test -count=1 -timeout 30m ./test/dashboards
+	PATH="$$PATH:$(TOOLS)" ROWLOCK_TEST_LONG=1 go test -count=1 -tags system -timeout 30m ./test/dashboards
 
 .PHONY: services-test
 services-test: ## Test buckets against MinIO (from conda-forge) and alerts against Alertmanager (Debian's prometheus-alertmanager)

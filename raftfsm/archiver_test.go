@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // testBucket is a directory bucket with fault injection.
@@ -554,7 +555,7 @@ func TestArchiveSurvivesKill(t *testing.T) {
 	s := &testBucket{Bucket: b}
 	acked := map[task.ID]bool{}
 	rounds := 12
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 5
 	}
 	for round := range rounds {

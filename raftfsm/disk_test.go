@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestSnapshotAtBarrier takes a Raft snapshot whose index is that of a barrier. The state file must record that index, although the state
@@ -245,6 +246,7 @@ func fillDisk(t *testing.T, dir string, leave uint64) (remove func()) {
 // TestRecoversFromFullDisk fills the disk of a running node. On a nearly full disk, new tasks are refused but completions succeed. On a
 // full disk, the node waits, and it resumes when space is freed.
 func TestRecoversFromFullDisk(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 96<<20)
 	simulate(t, func(t *testing.T) {
 		c := testConfig(t, filepath.Join(dir, "data"))

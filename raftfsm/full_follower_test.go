@@ -16,11 +16,13 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestFollowerRecoversFromFullDisk checks that a follower resumes replication when space is freed, so that the cluster again tolerates the
 // loss of another member.
 func TestFollowerRecoversFromFullDisk(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
 		refused := &logCounter{text: "failed to append to logs"}
@@ -61,6 +63,7 @@ func TestFollowerRecoversFromFullDisk(t *testing.T) {
 // TestUnwrittenConfigurationStopsLeader checks that a leader stops if it has no space for a configuration entry, because raft would count
 // votes by that configuration. After a restart, it must have the cluster's configuration.
 func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
 		g := newCluster(t, 3, func(c *Config) {

@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestHungDiskStopsMember checks that a member stops if its disk hangs. raft would otherwise keep sending the leader's heartbeats and block
@@ -37,6 +38,7 @@ func TestHungDiskStopsMember(t *testing.T) {
 // TestOnlyMemberSurvivesHungDisk checks that a single member waits for a hung disk instead of stopping, and then completes the pending
 // write.
 func TestOnlyMemberSurvivesHungDisk(t *testing.T) {
+	suite.System(t)
 	t.Parallel()
 	device := disktest.New(t, 128<<20)
 	c := testConfig(t, filepath.Join(device.Dir, "data"))

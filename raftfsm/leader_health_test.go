@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // nearlyFull configures a member to consider its disk nearly full.
@@ -136,6 +137,7 @@ func TestStalledLeaderStepsDown(t *testing.T) {
 // TestFullLeaderRecovers fills the leader's real disk. The cluster must keep accepting tasks under another leader, and the member must be
 // able to lead again once space is freed.
 func TestFullLeaderRecovers(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 96<<20)
 	simulate(t, func(t *testing.T) {
 		g := newCluster(t, 3, func(c *Config) {

@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestEntryIsNotAppliedBeforeLeaderWritesIt freezes the leader's disk. An entry must still reach the followers, but no member may apply it
@@ -60,6 +61,7 @@ func TestEntryIsNotAppliedBeforeLeaderWritesIt(t *testing.T) {
 // TestTailOnFullDisk checks that entries that a leader cannot write for lack of space remain readable for replication, but are neither
 // acknowledged to another leader nor advertised as committed. They must be written once space is freed.
 func TestTailOnFullDisk(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
 		data := filepath.Join(dir, "data")

@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // failingWorker is a worker that permanently fails every task that it leases.
@@ -73,7 +74,7 @@ func (g *testCluster) ended(id task.ID) task.Operation {
 func TestOperationSurvivesFailover(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := 20_000
-		if testing.Short() {
+		if !suite.Long() {
 			n = 4_000
 		}
 		g := newCluster(t, 3, nil)

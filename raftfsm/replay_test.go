@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // stateSample is the state's time and hash after an entry.
@@ -247,7 +248,7 @@ func TestReplayWithFlippedBits(t *testing.T) {
 		}
 		r := rand.New(rand.NewPCG(7, 8))
 		refused, rounds := 0, 400
-		if testing.Short() {
+		if !suite.Long() {
 			rounds = 60
 		}
 		for i := range rounds {

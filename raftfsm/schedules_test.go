@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/cron"
 	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 const usecond = task.Duration(1_000_000)
@@ -59,7 +60,7 @@ func fired(m *member, name string) (entries []task.LedgerEntry) {
 func TestSchedulesSurviveFailover(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n, seconds := 1000, 6
-		if testing.Short() {
+		if !suite.Long() {
 			n, seconds = 200, 4
 		}
 		g := newCluster(t, 3, nil)

@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 var boundarySeed = flag.Uint64("boundary-seed", 1, "seed of TestBoundaryValues")
@@ -140,7 +141,7 @@ type boundaryCase struct {
 	changes  []fieldChange
 }
 
-// boundaryCases returns every single change, and as many random pairs, in random order. With -short it returns a sample that includes
+// boundaryCases returns every single change, and as many random pairs, in random order. In a short run, it returns a sample that includes
 // every 32-bit field of an import, because these set the narrow counters.
 func boundaryCases(t *testing.T, r *rand.Rand) (cases []boundaryCase) {
 	for i, template := range boundaryTemplates {
@@ -152,7 +153,7 @@ func boundaryCases(t *testing.T, r *rand.Rand) (cases []boundaryCase) {
 		cases = append(cases, boundaryCase{method, template[1], nil})
 		changes := fieldChanges(method.Input(), nil)
 		for _, c := range changes {
-			if _, narrow := c.value.Interface().(uint32); testing.Short() && (i > 0 || !narrow) && r.IntN(20) > 0 {
+			if _, narrow := c.value.Interface().(uint32); !suite.Long() && (i > 0 || !narrow) && r.IntN(20) > 0 {
 				continue
 			}
 			pair := []fieldChange{c, changes[r.IntN(len(changes))]}

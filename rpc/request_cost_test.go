@@ -28,6 +28,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // The bound that docs/api/README.md states: all bytes allocated for a request, including garbage.
@@ -113,7 +114,7 @@ func requestShapes(d protoreflect.MessageDescriptor, yield func(shape)) {
 	unknown := protowire.AppendString(protowire.AppendTag(nil, 9999, protowire.BytesType), long)
 	yield(shape{name: "unknown", wire: unknown, json: `"` + long + `":1`})
 	depth := 3
-	if testing.Short() {
+	if !suite.Long() {
 		depth = 1
 	}
 	shapesOf(d, depth, yield)
@@ -262,7 +263,7 @@ func TestRequestCostOfEveryRoute(t *testing.T) {
 			if r.input == nil {
 				check("calls", "", calls, 0)
 			} else if r.hasBody && !covered[r.input] {
-				covered[r.input] = testing.Short() // several routes share a message
+				covered[r.input] = !suite.Long() // several routes share a message
 				requestShapes(r.input, func(s shape) { check(s.name, "", "{"+s.json+"}", s.elements) })
 			}
 		}
@@ -275,7 +276,7 @@ func TestRequestCostOfLargestBatches(t *testing.T) {
 	simulateAlone(t, func(t *testing.T) {
 		m := start(t, withoutCheckpoints, withRequestMemory(1<<20))
 		labels, labelled := map[string]string{}, 10_000
-		if testing.Short() {
+		if !suite.Long() {
 			labelled = 1000
 		}
 		for i := range message.MaxLabels {

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // flips returns the number of bits that TestFlippedBitsOfADirectory flips. `make flips` sets it to 10,000 through the environment.
@@ -25,7 +26,7 @@ func flips(t *testing.T) int {
 		must(t, err)
 		return n
 	}
-	if testing.Short() {
+	if !suite.Long() {
 		return 30
 	}
 	return 300

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // sample is a small state file with every kind of content, and the models of its last two commits. Both are needed because bbolt falls back
@@ -182,7 +183,7 @@ func TestFlippedBitsOfTheStateFile(t *testing.T) {
 	t.Logf("%d bytes", len(p.data))
 	refused, equal, older := 0, 0, 0
 	step := 7
-	if testing.Short() {
+	if !suite.Long() {
 		step = 149
 	}
 	for at := range p.data {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/store/pages"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // converted returns test options that request the given kind of log.
@@ -125,7 +126,7 @@ func TestConversionSurvivesKill(t *testing.T) {
 	sampleLog(t, dir, LogBolt)
 	must(t, s.Close())
 	rounds := 30
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 8
 	}
 	for round := range rounds {
@@ -191,6 +192,7 @@ func TestConversionIsLoggedAfterItSucceeds(t *testing.T) {
 
 // TestFullDiskConversion checks that a log keeps its kind and stays usable if there is no space to convert it.
 func TestFullDiskConversion(t *testing.T) {
+	suite.System(t)
 	eachKind(t, func(t *testing.T, kind LogKind) {
 		dir, _ := disktest.Small(t, 8<<20)
 		openTest(t, dir)

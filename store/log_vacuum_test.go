@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // logModel is a simple in-memory model of a log.
@@ -267,6 +268,7 @@ func TestLogVacuum(t *testing.T) {
 
 // TestFailedLogVacuumChangesNothing fails a vacuum by filling the disk and by closing the log. The log must remain usable.
 func TestFailedLogVacuumChangesNothing(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 32<<20)
 	openTest(t, dir)
 	l := newLogIn(t, dir, LogBolt)
@@ -402,7 +404,7 @@ func testLogVacuumSurvivesKill(t *testing.T, kind LogKind) {
 	must(t, createLog(Dir(dir), kind))
 	must(t, s.Close())
 	rounds := 40
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 8
 	}
 	for round := range rounds {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // fillDisk fills the disk with a file, and returns a function that removes it.
@@ -42,6 +43,7 @@ func bigCheckpoint(id task.ID, n int) *task.Checkpoint {
 
 // TestNoSpace checks that a commit on a full disk changes nothing, and succeeds when retried with free space.
 func TestNoSpace(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 48<<20)
 	s := openTest(t, dir)
 	want := fill(t, s, 3)
@@ -78,6 +80,7 @@ func TestNoSpace(t *testing.T) {
 // TestNoSpaceInLargeCheckpoint fills the disk during a checkpoint of several transactions. The state must not change, the space of the
 // earlier transactions must become free, and a retry must succeed.
 func TestNoSpaceInLargeCheckpoint(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<20)
 	d := &driver{t: t, m: task.NewMachine(), s: openTest(t, dir)}
 	d.s.options.TransactionBytes = smallTransaction
@@ -113,6 +116,7 @@ func TestNoSpaceInLargeCheckpoint(t *testing.T) {
 func TestNoSpaceForTheLog(t *testing.T) { eachKind(t, testNoSpaceForTheLog) }
 
 func testNoSpaceForTheLog(t *testing.T, kind LogKind) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 48<<20)
 	openTest(t, dir)
 	l := newLogIn(t, dir, kind)
@@ -142,6 +146,7 @@ func testNoSpaceForTheLog(t *testing.T, kind LogKind) {
 
 // TestNoSpaceToOpen opens a store on a full disk.
 func TestNoSpaceToOpen(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 1<<20)
 	fillDisk(t, dir)
 	if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNoSpace) {

@@ -7,10 +7,12 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestReclaimWorksOnFullDisk checks that Reclaim frees space on a full disk, but not while a view can read the pages.
 func TestReclaimWorksOnFullDisk(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<20)
 	s := openTest(t, dir)
 	const size = 16 << 20

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func TestInvalidOptionsAreRejected(t *testing.T) {
@@ -76,7 +77,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 	dir := t.TempDir()
 	m, steps := newModel(), uint64(0)
 	rounds := 30
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 16 // both roles, each after zero to seven further commits
 	}
 	for round := range rounds {

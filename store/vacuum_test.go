@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // unthrottled returns vacuum options with no effective rate limit.
@@ -168,6 +169,7 @@ func TestConcurrentVacuumIsRejected(t *testing.T) {
 
 // TestVacuumNoSpace checks a full disk that is detected before the copy, and one that is detected during it.
 func TestVacuumNoSpace(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 48<<20)
 	s := openTest(t, dir)
 	want := fill(t, s, 3)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func keyTarget(key string) task.HoldTarget { return task.HoldTarget{Scope: task.HoldKey, Name: key} }
@@ -107,7 +108,7 @@ func TestHeldKindsAreBounded(t *testing.T) {
 // TestManyControlledKeys has more held and limited keys than any read examines.
 func TestManyControlledKeys(t *testing.T) {
 	keys := 100_000
-	if testing.Short() {
+	if !suite.Long() {
 		keys = 20_000
 	}
 	d := newHolding(t)
@@ -140,7 +141,7 @@ func TestManyControlledKeys(t *testing.T) {
 // million tasks that are held. With "none" there are no held tasks. The short mode has 10,000 held tasks.
 func BenchmarkLeaseBesideHeld(b *testing.B) {
 	backlog := 1_000_000
-	if testing.Short() {
+	if !suite.Long() {
 		backlog = 10_000
 	}
 	for _, c := range []struct {

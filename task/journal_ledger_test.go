@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // ruleModel applies random commands from LevelStepRules on, and checks the rules of ADR 24 against a ledger and the previous journals.
@@ -299,7 +300,7 @@ func (m *ruleModel) settle() {
 func TestStepRulesModel(t *testing.T) {
 	t.Parallel()
 	seeds, observed := uint64(500), map[string]int{}
-	if testing.Short() {
+	if !suite.Long() {
 		seeds = 25
 	}
 	for seed := range seeds {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // journalModel is a naive model of journals. It predicts every entry, the result of every write and signal, and when tasks resume.
@@ -349,7 +350,7 @@ func (m *journalModel) compare() {
 // signal is lost and no task misses its wake-up, on replicas that checkpoint, evict values and restart at different times.
 func TestJournalModel(t *testing.T) {
 	seeds, observed := uint64(500), map[string]int{}
-	if testing.Short() {
+	if !suite.Long() {
 		seeds = 20
 	}
 	for seed := range seeds {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // stepping drives tasks with journals. It restarts the machine from its disk after every command, and checks its invariants.
@@ -461,7 +462,7 @@ func fanOut(d *direct, n int) task.ID {
 
 func TestTenThousandChildren(t *testing.T) {
 	n := 10_000
-	if testing.Short() {
+	if !suite.Long() {
 		n = 1500 // enough for a journal that stores no values inline
 	}
 	s := newStepping(t)

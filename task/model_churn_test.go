@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // churn creates and finishes many tasks, so that the machine's slabs, arenas and indexes grow, shrink and reuse memory. Each payload
@@ -117,7 +118,7 @@ func TestChurn(t *testing.T) {
 	}
 	c.all(open)
 	steps := 200
-	if testing.Short() {
+	if !suite.Long() {
 		steps = 60
 	}
 	for step := range steps {

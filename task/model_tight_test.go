@@ -7,6 +7,8 @@ import (
 
 	"github.com/rowlock/rowlock/task"
 	"pgregory.net/rapid"
+
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // tightGroup is a group of replicas with low limits on work per command, so that they are saved and loaded in the middle of work that takes
@@ -212,7 +214,7 @@ func TestRestartDuringDeferredWork(t *testing.T) {
 // checkOften runs more cases than rapid's default, because half-finished work is rare.
 func checkOften(t *testing.T, prop func(*rapid.T)) {
 	times := 20
-	if testing.Short() {
+	if !suite.Long() {
 		times = 2
 	}
 	for range times {

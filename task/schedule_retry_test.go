@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // newFailing returns a machine with a schedule "s", whose first run has been leased.
@@ -164,7 +165,7 @@ func TestFailingRunDiesNoSooner(t *testing.T) {
 		{interval: minute, attempt: second}, {interval: 15 * minute, attempt: second},
 		{interval: minute, attempt: second, noWorker: 24 * hour}, {interval: minute, attempt: 2*hour + second},
 	}
-	if !testing.Short() { // the shortest interval needs the most attempts, which must fit in 16 bits
+	if suite.Long() { // the shortest interval needs the most attempts, which must fit in 16 bits
 		outages = append(outages, outage{interval: second, attempt: second / 100})
 	}
 	for _, o := range outages {

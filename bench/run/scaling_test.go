@@ -1,3 +1,5 @@
+//go:build system
+
 package main
 
 import (
@@ -7,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func TestScalingRowJudgesMedians(t *testing.T) {
@@ -56,7 +59,7 @@ func TestScalingMeasuresEachDimension(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			g := scalingGroup{d, []taskKind{kinds[i]}}
-			if !testing.Short() {
+			if suite.Long() {
 				g.kinds = taskKinds
 			}
 			c := &scaling{workspace: workspace{binary: binary, dir: t.TempDir()}, length: 50 * time.Millisecond, rate: 200}

@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // waitTimeout limits the wait for an expected condition. It is long enough for a heavily loaded machine.
@@ -171,7 +172,7 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 		}
 	}
 
-	if !testing.Short() {
+	if suite.Long() {
 		proxy.Block("ROWLOCK1") // Raft's preface. The members' gRPC requests still pass.
 		awaitFinding(t, a.API, "has no contact with the leader", "from its Raft port")
 	}
@@ -189,7 +190,7 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 		}
 		return s
 	}
-	if !testing.Short() { // Both restart on new Raft ports, which neither can learn without a leader.
+	if suite.Long() { // Both restart on new Raft ports, which neither can learn without a leader.
 		one, other := again(a, "state loaded", "n1", "127.0.0.1:0"), again(b, "state loaded", "n2", "127.0.0.1:0")
 		awaitFinding(t, a.API+","+b.API, "unreachable for n1 ("+a.Raft+"), n2 ("+b.Raft+")", "--raft-addr")
 		one.stop()

@@ -21,6 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestMain lets the scripts run this test binary as rowlock.
@@ -34,7 +35,7 @@ type program struct{ *testing.M }
 // race detector, their commands take a third of the time. The servers still run in this process.
 func (p program) Run() int {
 	flag.Parse()
-	if prebuilt := os.Getenv("ROWLOCK_BINARY"); prebuilt != "" && testing.Short() {
+	if prebuilt := os.Getenv("ROWLOCK_BINARY"); prebuilt != "" && !suite.Long() {
 		path, err := exec.LookPath("rowlock")
 		if err == nil {
 			err = errors.Join(os.Remove(path), os.Symlink(prebuilt, path))

@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // succeed runs a command in this process and returns its output.
@@ -81,7 +82,7 @@ func TestSecurityFlagMatrix(t *testing.T) {
 	certified, _ := cert.Open(cert.Config{CA: "ca.crt", Cert: "client.pem", Key: "client.key"})
 	for set := range 1 << len(flags) {
 		has := func(mask int) bool { return set&mask != 0 }
-		if testing.Short() && (has(dir) && has(tlsFiles|tokenFile) || has(insecureFlag) && set != insecureFlag|dir|requireCert) {
+		if !suite.Long() && (has(dir) && has(tlsFiles|tokenFile) || has(insecureFlag) && set != insecureFlag|dir|requireCert) {
 			continue
 		}
 		var args []string

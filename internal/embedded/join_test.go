@@ -23,6 +23,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -191,7 +192,7 @@ func TestCrashingTaskIsQuarantinedInAnyProcess(t *testing.T) {
 		check(t, w.Run(t.Context()))
 	}
 	roles := []string{"the first host", "a later host"}
-	if !testing.Short() {
+	if suite.Long() {
 		roles = append(roles, "a joined process") // its session takes 30 s to expire
 	}
 	for _, role := range roles {

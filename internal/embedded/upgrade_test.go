@@ -15,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func TestMaxFeatureLevelAllowsARollback(t *testing.T) {
@@ -45,7 +46,8 @@ func TestMaxFeatureLevelAllowsARollback(t *testing.T) {
 
 // TestUpgradeAndRollbackWithTheReleasedProgram follows the upgrade guide, with the example application of the last release.
 func TestUpgradeAndRollbackWithTheReleasedProgram(t *testing.T) {
-	if testing.Short() {
+	suite.System(t)
+	if !suite.Long() {
 		t.Skip("it builds the last release")
 	}
 	dir, releases := shortDir(t), must(process.Releases(t.Context()))

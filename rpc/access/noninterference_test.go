@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/externalscaler"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 var seed = flag.Uint64("access.seed", 1, "seed of TestNonInterference")
@@ -115,7 +116,7 @@ func (x *interference) exercise(via transport, m protoreflect.MethodDescriptor, 
 	base, fields := empty(m), paths(m.Input(), nil)
 	x.valid(base.ProtoReflect())
 	rounds := 60
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 6
 	}
 	if confined {
@@ -143,7 +144,7 @@ func (x *interference) exercise(via transport, m protoreflect.MethodDescriptor, 
 func (x *interference) nameForeign(via transport, base proto.Message, fields []path, rule access.MethodRule) {
 	for _, at := range fields {
 		names := x.foreign[kindOf(at.last())]
-		if testing.Short() && len(fields) > 60 {
+		if !suite.Long() && len(fields) > 60 {
 			names = names[:min(len(names), 1)]
 		}
 		for _, name := range names {
@@ -156,7 +157,7 @@ func (x *interference) nameForeign(via transport, base proto.Message, fields []p
 				}
 			}
 			others := spellings(name)
-			if testing.Short() && kindOf(at.last()) != "worker" {
+			if !suite.Long() && kindOf(at.last()) != "worker" {
 				others = []string{pick(&x.generator, others[:3]...)}
 			}
 			for _, other := range others {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func must(t testing.TB, err error) {
@@ -149,7 +151,7 @@ func TestTruncatedArchiveIsRejected(t *testing.T) {
 // TestFlippedBitsAreDetected flips 10,000 random bits, one at a time, in an archive of each form.
 func TestFlippedBitsAreDetected(t *testing.T) {
 	flips := 10_000
-	if testing.Short() {
+	if !suite.Long() {
 		flips = 1000
 	}
 	for _, f := range forms(t) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 func opened(t *testing.T, b []byte, k Keys) *Reader {
@@ -70,6 +71,7 @@ func TestFailedUnpackRemovesFile(t *testing.T) {
 
 // TestUnpackNoSpace unpacks to a file system that is too small. The error must name the directory and the remedy.
 func TestUnpackNoSpace(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 64<<10)
 	b, _ := write(t, text(300_000), full(), Options{})
 	err := opened(t, b, Keys{}).Unpack(t.Context(), filepath.Join(dir, "x"), nil)

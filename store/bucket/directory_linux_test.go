@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestDirectoryFull checks that Put on a full disk returns ErrNoSpace, leaves no temporary file, and keeps existing objects.
 func TestDirectoryFull(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 1<<20)
 	b := open(t, dir)
 	_, err := b.Put(t.Context(), "c/full/1", bytes.NewReader(noise(600_000)))
@@ -136,6 +138,7 @@ func TestRootWritesForTheDirectorysOwner(t *testing.T) {
 }
 
 func TestReadOnlyDirectoryDoesNotBlamePermissions(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 1<<20)
 	must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	err := open(t, filepath.Join(dir, "backups")).Probe(t.Context())

@@ -9,10 +9,12 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestDirsSurvivePowerLoss checks that MakeDirs makes a directory and its parents durable, even if nothing in it is synced.
 func TestDirsSurvivePowerLoss(t *testing.T) {
+	suite.System(t)
 	d := disktest.New(t, 16<<20)
 	dir := filepath.Join(d.Dir, "a", "b")
 	for range 2 { // the second call finds the directory
@@ -29,6 +31,7 @@ func TestDirsSurvivePowerLoss(t *testing.T) {
 
 // TestSpaceMatchesDf compares Space with df on a file system that reserves blocks for root.
 func TestSpaceMatchesDf(t *testing.T) {
+	suite.System(t)
 	d := disktest.New(t, 64<<20)
 	free, total, err := disk.Space(d.Dir)
 	if err != nil {

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestOpenSyncsUnsyncedSeal simulates a kill between the write and the sync of a seal, reopens the log, and cuts the power after the next
 // append. The seal and the entry after it must both survive.
 func TestOpenSyncsUnsyncedSeal(t *testing.T) {
+	suite.System(t)
 	disk := disktest.New(t, 64<<20)
 	dir := filepath.Join(disk.Dir, "log")
 	l, err := create(dir, 8<<10, 4<<10)

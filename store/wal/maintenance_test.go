@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // writeOne appends one entry to the log.
@@ -50,6 +51,7 @@ func TestAppendDoesNotWaitForMaintenance(t *testing.T) {
 // TestKillAtAnyStep copies the log's directory before each disk operation of the writer and of background maintenance, and opens the copy
 // as if the process had been killed. All acknowledged entries must be present.
 func TestKillAtAnyStep(t *testing.T) {
+	suite.System(t)
 	memory, _ := disktest.Small(t, 64<<20) // a kill loses no writes, synced or not
 	dir, died := filepath.Join(memory, "log"), filepath.Join(memory, "died")
 	l, err := create(dir, 8<<10, 4<<10)
@@ -135,6 +137,7 @@ func TestSegmentGrowsWhileNextIsLate(t *testing.T) {
 // TestFullDisk fills the disk before the next segment is prepared. Appends must succeed while they fit in the active segment, then fail
 // without changing the log, and resume when there is space.
 func TestFullDisk(t *testing.T) {
+	suite.System(t)
 	const size = 8 << 20
 	dir, resize := disktest.Small(t, size)
 	path := filepath.Join(dir, "log")
@@ -174,6 +177,7 @@ func TestFullDisk(t *testing.T) {
 // TestFullDirectory fills the disk until the log's directory cannot hold another directory entry. Appends must succeed while they fit in
 // the active segment, and resume once the spare file can be renamed to become the next segment.
 func TestFullDirectory(t *testing.T) {
+	suite.System(t)
 	dir := filepath.Join(disktest.New(t, 8<<20).Dir, "log")
 	l, err := create(dir, 16<<10, 8<<10)
 	must(t, err)

@@ -13,14 +13,16 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestPowerLoss repeatedly cuts the power while entries are appended and deleted at both ends. After each recovery, all acknowledged
 // entries must be present, and entries deleted from the back must be absent.
 func TestPowerLoss(t *testing.T) {
+	suite.System(t)
 	disk := disktest.New(t, 64<<20)
 	rounds := 100
-	if testing.Short() {
+	if !suite.Long() {
 		rounds = 5
 	}
 	path := filepath.Join(disk.Dir, "log")
@@ -124,6 +126,7 @@ func (w *witness) compare(t *testing.T, l *Log) {
 // TestPowerLossAtAnyStep cuts the power before a random disk operation of a change or of background maintenance. The log must hold its
 // contents from either before or after the change.
 func TestPowerLossAtAnyStep(t *testing.T) {
+	suite.System(t)
 	disk := disktest.New(t, 32<<20)
 	path := filepath.Join(disk.Dir, "log")
 	rapid.Check(t, func(r *rapid.T) {

@@ -23,7 +23,6 @@ func TestPackageCommentsNameTheirAudience(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)`").FindAllStringSubmatch(string(page), -1) {
 		listed[row[1]] = true
 	}
-	const module = "github.com/rowlock/rowlock"
 	paths, err := exec.Command("go", "list", "-C", root, "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...").Output()
 	if err != nil {
 		t.Fatal(err)

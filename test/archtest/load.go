@@ -32,9 +32,9 @@ type Package struct {
 	Error *struct{ Err string }
 }
 
-// Load lists the packages of the module in dir.
+// Load lists the packages of the module in dir, with their system tests.
 func Load(dir string) ([]Package, error) {
-	return list(dir, append(os.Environ(), "GOWORK=off"), "./...") // ignore any enclosing workspace
+	return list(dir, append(os.Environ(), "GOWORK=off"), "-tags=system", "./...") // ignore any enclosing workspace
 }
 
 // list runs go list with the given flags and patterns.

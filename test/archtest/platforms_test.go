@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 var compile = flag.Bool("compile", false, "compile for each platform instead of checking types")
@@ -32,7 +34,7 @@ var distinct = []string{"darwin/arm64", "windows/amd64", "linux/arm"}
 func TestPlatforms(t *testing.T) {
 	root := filepath.Join("..", "..")
 	for platform, patterns := range platforms {
-		if testing.Short() && !slices.Contains(distinct, platform) {
+		if !suite.Long() && !slices.Contains(distinct, platform) {
 			continue
 		}
 		t.Run(platform, func(t *testing.T) {

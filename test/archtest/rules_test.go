@@ -59,6 +59,8 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"sleep_test.go:12:2: a test sleeps",
 		"sleep_test.go:16:2: a test sleeps",
 		"sleep_test.go:36:2: a test depends on the machine's speed",
+		"suite_test.go:10:1: a system test must call suite.System",
+		"suite_test.go:11:6: long variants are opt-in",
 		"m/task/machine imports os: the core is pure",
 		"machine.go:10:9: time.Now: the core reads no clock",
 	}

@@ -129,7 +129,7 @@ func Smells(packages []Package) ([]string, error) {
 		}
 		simulated := findBubbles(files)
 		for _, s := range tests {
-			broken = slices.Concat(broken, s.fixedWaits(simulated), s.shortTimeouts(simulated))
+			broken = slices.Concat(broken, s.fixedWaits(simulated), s.shortTimeouts(simulated), s.longByDefault(), s.unmarkedSystemTests())
 		}
 	}
 	return broken, nil

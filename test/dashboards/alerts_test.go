@@ -1,3 +1,5 @@
+//go:build system
+
 package dashboards
 
 import (
@@ -21,6 +23,7 @@ import (
 
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestPrometheusAgreesWithWebhooks sends the same outages through the shipped rules and Alertmanager, and through the cluster's own
@@ -28,7 +31,7 @@ import (
 func TestPrometheusAgreesWithWebhooks(t *testing.T) {
 	prometheus, noPrometheus := exec.LookPath("prometheus")
 	alertmanager, noAlertmanager := exec.LookPath("prometheus-alertmanager")
-	if noPrometheus != nil || noAlertmanager != nil || testing.Short() {
+	if noPrometheus != nil || noAlertmanager != nil || !suite.Long() {
 		t.Skip("needs Prometheus, Alertmanager and seven minutes: run 'make dashboards-test'")
 	}
 	t.Parallel()

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -15,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // appliedIndex returns the applied index that `rowlock cluster status` reports through a member.
@@ -56,7 +59,7 @@ func restoreWhenArchived(t *testing.T, dest string, args ...string) *process.Nod
 // acknowledged enqueue and completion.
 func TestArchivingLeaderKilled(t *testing.T) {
 	rounds := 2
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 12
 	}
 	dest := t.TempDir()

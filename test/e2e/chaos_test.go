@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -5,9 +7,10 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
-// TestChaos runs a few steps of `make chaos`: a kill -9 and a restore into the cluster under load. Without -short, it also checks one
+// TestChaos runs a few steps of `make chaos`: a kill -9 and a restore into the cluster under load. The long variant also checks one
 // history of `make prove`.
 func TestChaos(t *testing.T) {
 	chaos, err := process.BuildTool(t.Context(), t.TempDir(), "./test/chaos/run")
@@ -15,7 +18,7 @@ func TestChaos(t *testing.T) {
 		t.Fatal(err)
 	}
 	runs := [][]string{{"-plan", "kill,restore,audit"}}
-	if !testing.Short() {
+	if suite.Long() {
 		runs = append(runs, []string{"-single", "-for", "20s"})
 	}
 	for _, flags := range runs {

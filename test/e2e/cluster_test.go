@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // testCluster wraps a cluster in methods that fail the test on errors. Where they take a member to query, they contact only that member.
@@ -156,7 +159,7 @@ func TestTasksSurviveAKilledLeader(t *testing.T) {
 // TestClusterFailover repeatedly kills or freezes the leader under load, as TestKilledServerLosesNothing does with a single server.
 func TestClusterFailover(t *testing.T) {
 	rounds := 3
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 20
 	}
 	c := startCluster(t)

@@ -1,4 +1,4 @@
-//go:build examples
+//go:build system && examples
 
 package e2e
 

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -8,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // fastElection shortens the election after a restart. Short timeouts are safe here, because a single server cannot lose leadership.
@@ -17,7 +20,7 @@ var fastElection = []string{"--raft-profile", "fast"}
 // acknowledged may run again.
 func TestKilledServerLosesNothing(t *testing.T) {
 	rounds := 12
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 100
 	}
 	seed := uint64(time.Now().UnixNano())

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -13,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // killCase is a command that the test kills just before each of its changes to the file system.
@@ -21,7 +24,7 @@ type killCase struct {
 	args func(t *testing.T) []string
 	// after inspects the files that a run left, and usually repeats the command.
 	after func(t *testing.T, args []string)
-	// trials limits the number of kill points with -short.
+	// trials limits the number of kill points in a short run.
 	trials int
 }
 
@@ -46,7 +49,7 @@ func (k *killCase) run(t *testing.T, addr string) {
 	}
 	k.after(t, args)
 	moments := whole.Moments()
-	if testing.Short() && len(moments) > k.trials {
+	if !suite.Long() && len(moments) > k.trials {
 		rand.Shuffle(len(moments), func(i, j int) { moments[i], moments[j] = moments[j], moments[i] })
 		moments = moments[:k.trials]
 	}

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -13,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // start starts a command against the node, and kills it when the test ends.
@@ -73,7 +76,7 @@ func TestKilledResume(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "full.rowlock")
 	must(t, n, "backup", "save", "--to", file)
 	rounds := 3
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 20
 	}
 	for round := range rounds {

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -20,6 +22,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )
@@ -78,7 +81,7 @@ func TestLargestValues(t *testing.T) {
 		{name: "backfill", run: l.backfill, long: true},
 		{name: "check", run: func(t *testing.T) { l.run(t, "check") }},
 	} {
-		if op.long && testing.Short() {
+		if op.long && !suite.Long() {
 			continue
 		}
 		if !t.Run(op.name, op.run) || t.Failed() {
@@ -434,7 +437,7 @@ func (l *largeValues) backfill(t *testing.T) {
 // TestLargeEntryOfOldVersion has version 0.3.0 commit a step of a bulk operation that is larger than the container of one follower, which
 // kills that follower. This version must apply the entry within the container: from its own log, as a follower, and in a restore.
 func TestLargeEntryOfOldVersion(t *testing.T) {
-	if testing.Short() {
+	if !suite.Long() {
 		return
 	}
 	const restarted, lagging = 1, 2

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -81,7 +84,7 @@ func TestFullMemory(t *testing.T) {
 		},
 		"plain": func(string) []client.Option { return nil },
 	} {
-		if name == "keys" || !testing.Short() {
+		if name == "keys" || suite.Long() {
 			t.Run(name, func(t *testing.T) { testFullMemory(t, options) })
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -6,12 +8,13 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestPowerLoss simulates power failures under load, which discard all unsynced writes. Every acknowledged change must survive.
 func TestPowerLoss(t *testing.T) {
 	rounds := 8
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 40
 	}
 	d := disktest.New(t, 512<<20)

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -19,6 +21,7 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // archiveOf writes a full backup of a stopped server's state and returns its path.
@@ -173,7 +176,7 @@ func TestMembersKilledDuringRestore(t *testing.T) {
 	const saved = 20_000
 	from := sourceArchive(t, saved, 10)
 	rounds := 5
-	if !testing.Short() {
+	if suite.Long() {
 		rounds = 20
 	}
 	seed := uint64(time.Now().UnixNano())

@@ -1,3 +1,5 @@
+//go:build system
+
 package e2e
 
 import (
@@ -26,13 +28,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
 var (
 	runawaySeed    = flag.Uint64("runaway-seed", 1, "seed of the runaway clients in TestRunawayTeam")
-	runawayRepeat  = flag.Int64("runaway-repeat", 1, "multiplies the calls of each client in TestRunawayTeam -short")
+	runawayRepeat  = flag.Int64("runaway-repeat", 1, "multiplies the calls of each client in a short run of TestRunawayTeam")
 	runawayNoQuota = flag.Bool("runaway-no-quota", false, "run TestRunawayTeam without a quota, to see it fail")
 )
 
@@ -43,7 +46,7 @@ type runawayScale struct {
 }
 
 func scaleOfRunaways() runawayScale {
-	if testing.Short() {
+	if !suite.Long() {
 		return runawayScale{memoryQuota: 512 << 10, persistence: *runawayRepeat}
 	}
 	return runawayScale{memoryQuota: 4 << 20, persistence: 40}
@@ -59,7 +62,7 @@ func TestRunawayTeam(t *testing.T) {
 			testRunaways(t, kind)
 		})
 	}
-	if !testing.Short() {
+	if suite.Long() {
 		t.Run("all at once", func(t *testing.T) {
 			t.Parallel()
 			var all []runaway
@@ -258,7 +261,7 @@ func (f *flood) start(ctx context.Context, running *sync.WaitGroup) {
 		running.Go(func() { f.note(runTeamWorker(ctx, f.client, f.queue(), f.kind.handle)) })
 	}
 	callers := uint64(max(f.kind.callers, 4))
-	if f.kind.crowd && !testing.Short() {
+	if f.kind.crowd && suite.Long() {
 		callers *= 10
 	}
 	for i := range callers {

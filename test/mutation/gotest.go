@@ -82,12 +82,14 @@ func testFlags(args []string) []string {
 }
 
 func goTest(ctx context.Context, dir string, args ...string) result {
-	return execute(ctx, dir, nil, "go", append([]string{"test", "-trimpath", "-ldflags=-s -w", "-vet=off"}, args...)...)
+	return execute(ctx, dir, nil, "go", append([]string{"test", "-tags=system", "-trimpath", "-ldflags=-s -w", "-vet=off"}, args...)...)
 }
 
 func execute(ctx context.Context, dir string, env []string, program string, args ...string) result {
 	command := exec.CommandContext(ctx, program, args...)
-	command.Dir, command.Env = dir, append(os.Environ(), env...)
+	command.Dir = dir
+	command.Env = append(os.Environ(), "ROWLOCK_TEST_LONG=1") // a mutant's -short overrides it
+	command.Env = append(command.Env, env...)
 	out, err := command.CombinedOutput()
 	r := result{passed: err == nil, output: strings.TrimSpace(string(out))}
 	if state := command.ProcessState; state != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
+	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -61,7 +62,7 @@ func (l *incidentLog) state() (summaries string, opened int) {
 func TestFailureIsReportedDuringASharedOutage(t *testing.T) {
 	const named = 50
 	customers := 3000
-	if testing.Short() {
+	if !suite.Long() {
 		customers = 200
 	}
 	scenario(t, func(t *testing.T, c *sim.Cluster) {

@@ -15,6 +15,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/sim"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // slowInterval is the least time between two starts of the key "slow".
@@ -161,7 +162,7 @@ func (r *holdRun) check() {
 // TestHoldsSurviveFailovers changes the leader during each kind of hold. No task may start while it is held, and all must start afterwards.
 func TestHoldsSurviveFailovers(t *testing.T) {
 	seeds := uint64(4)
-	if testing.Short() {
+	if !suite.Long() {
 		seeds = 1
 	}
 	for seed := range seeds {

@@ -1,3 +1,5 @@
+//go:build system
+
 package stepdeploy
 
 import (
@@ -16,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 const (
@@ -61,7 +64,7 @@ func TestDocumentedChangesRepeatNoRecordedStep(t *testing.T) {
 		check(t, os.Symlink(binary, filepath.Join(s.dir, "rowlock")))
 		charging := []string{"inside charge", "after charge"}
 		changes := map[string][]string{"add.remove.rename": points, "retype": charging}
-		if testing.Short() {
+		if !suite.Long() {
 			changes["add.remove.rename"] = charging
 		}
 		s.play(changes, func(queues string) (string, []string) {

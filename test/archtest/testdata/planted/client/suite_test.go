@@ -1,0 +1,19 @@
+package client_test
+
+import (
+	"testing"
+
+	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/suite"
+)
+
+func TestUnmarked(t *testing.T) {
+	if !testing.Short() {
+		disktest.Small(t, 1)
+	}
+}
+
+func TestMarked(t *testing.T) {
+	suite.System(t)
+	disktest.Small(t, 1)
+}

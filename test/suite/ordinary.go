@@ -1,0 +1,5 @@
+//go:build !system
+
+package suite
+
+const system = false
