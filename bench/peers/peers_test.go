@@ -231,12 +231,12 @@ func TestResultsFormatTablesAndChart(t *testing.T) {
 	text := r.markdown() + r.setup()
 	for _, want := range []string{
 		"| one server | enqueue, 1 caller | drain | pick-up at 100/s, p50 |",
-		"| Rowlock | 1.1k/s | **200k/s** | **2.00 ms** |",
+		"| Rowlock | 1.1k/s | 200k/s | **2.00 ms** |",
 		"| Other | **2.2k/s** | – | 4.00 ms |",
 		"| ratio | 0.5 | – | 0.5 |",
 		"| one server, enqueue only | TLS, 64 connections |\n|---|---:|\n| Rowlock | **30k/s** |\n| Other | 15k/s |",
 		"| 10 ms between members | measured round trip | pick-up at 100/s, p50 | in round trips |",
-		"| Rowlock, 3 members | 10.1 ms | **13.1 ms** | 1.30 |",
+		"| Rowlock, 3 members | 10.1 ms | 13.1 ms | 1.30 |",
 		"| Gone | not measured | | gone is not installed: install it |",
 	} {
 		if !strings.Contains(text, want) {

@@ -119,7 +119,8 @@ func table(title string, rows []row, columns []column) string {
 		fmt.Fprintf(&b, "| %s |", r.peer.name)
 		for _, c := range shown {
 			v, ok := r.median(c)
-			best := members > 0 && !c.context && !slices.ContainsFunc(rows, func(other row) bool {
+			compared := members > 0 && !c.context && len(measured(rows, c)) > 1
+			best := compared && !slices.ContainsFunc(rows, func(other row) bool {
 				o, measured := other.median(c)
 				return measured && c.better(o, v)
 			})
