@@ -92,8 +92,11 @@ type auditEntry struct {
 func newAuditEntry(r *AuditRecord, value []byte) auditEntry {
 	scope := r.appendScope(nil)
 	e := auditEntry{
-		at: r.Time, value: value, hashed: len(value) - len(scope) - b2i(r.Kept), team: Team(strings.Clone(string(r.Team))),
-		seal: r.Action == sealAction,
+		at:     r.Time,
+		value:  value,
+		hashed: len(value) - len(scope) - b2i(r.Kept),
+		team:   Team(strings.Clone(string(r.Team))),
+		seal:   r.Action == sealAction,
 	}
 	if len(scope) > 0 {
 		e.scopeHash = hashOf(r.Sequence, scope)
@@ -150,18 +153,22 @@ func (m *Machine) addAudit(r AuditRecord) {
 		*text = truncateText(*text, maxAuditText)
 	}
 	r.Target, r.Reason = truncateText(r.Target, m.auditTargetLimit()), truncateText(r.Reason, maxAuditReason)
-	if r.Team = Team(truncateText(string(r.Team), maxAuditText)); len(r.Queues) > MaxAuditQueues {
+	r.Team = Team(truncateText(string(r.Team), maxAuditText))
+	if len(r.Queues) > MaxAuditQueues {
 		r.Queues = ""
 	}
 	if m.level < levelTeams {
-		r.Team, r.Queues = "", ""
+		r.Team = ""
+		r.Queues = ""
 	}
 	m.appendAudit(r)
 	m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
 }
 
 func (m *Machine) appendAudit(r AuditRecord) {
-	e := newAuditEntry(&r, r.appendScope(r.append(nil, m.audit.last)))
+	value := r.append(nil, m.audit.last)
+	value = r.appendScope(value)
+	e := newAuditEntry(&r, value)
 	m.audit.add(e)
 	m.dirty.bytes += len(e.value)
 }
@@ -278,7 +285,8 @@ func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 		if i > 0 && r.Sequence != records[i-1].Sequence+1 {
 			return fmt.Errorf("audit record %d follows record %d: the records between them are missing", r.Sequence, records[i-1].Sequence)
 		}
-		if b = r.append(b[:0], before); sha256.Sum256(b) != r.Hash {
+		b = r.append(b[:0], before)
+		if sha256.Sum256(b) != r.Hash {
 			return fmt.Errorf("audit record %d was modified or does not follow the previous record", r.Sequence)
 		}
 		before = r.Hash
@@ -288,9 +296,13 @@ func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 
 // append encodes the previous record's hash followed by the record. The record's own hash is the SHA-256 of this encoding.
 func (r *AuditRecord) append(b []byte, before [sha256.Size]byte) []byte {
-	b = append(append(b, recordVersion), before[:]...)
-	b = appendInt(appendUint(appendUint(b, r.Sequence), r.Position.Index), r.Time)
-	b = appendUint(append(b, byte(r.Code)), uint64(r.Changed))
+	b = append(b, recordVersion)
+	b = append(b, before[:]...)
+	b = appendUint(b, r.Sequence)
+	b = appendUint(b, r.Position.Index)
+	b = appendInt(b, r.Time)
+	b = append(b, byte(r.Code))
+	b = appendUint(b, uint64(r.Changed))
 	return r.AuditNote.append(b)
 }
 
@@ -302,7 +314,12 @@ func (n *AuditNote) append(b []byte) []byte {
 }
 
 func (n *AuditNote) read(r *reader) {
-	n.Who, n.From, n.Action, n.Target, n.Reason, n.Outcome = r.string(), r.string(), r.string(), r.string(), r.string(), r.string()
+	n.Who = r.string()
+	n.From = r.string()
+	n.Action = r.string()
+	n.Target = r.string()
+	n.Reason = r.string()
+	n.Outcome = r.string()
 }
 
 // appendScope appends the team and queues, if there are any. They start with a zero byte, which is not an opcode.
@@ -310,7 +327,9 @@ func (n *AuditNote) appendScope(b []byte) []byte {
 	if n.level() == BaseLevel {
 		return b
 	}
-	return appendBytes(appendBytes(append(b, 0), n.Team), n.Queues)
+	b = append(b, 0)
+	b = appendBytes(b, n.Team)
+	return appendBytes(b, n.Queues)
 }
 
 func (n *AuditNote) readScope(r *reader) {
@@ -318,7 +337,9 @@ func (n *AuditNote) readScope(r *reader) {
 		return
 	}
 	r.byte()
-	if n.Team, n.Queues = Team(r.string()), Team(r.string()); n.level() == BaseLevel {
+	n.Team = Team(r.string())
+	n.Queues = Team(r.string())
+	if n.level() == BaseLevel {
 		r.fail()
 	}
 }
@@ -331,12 +352,16 @@ func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	if r.byte() != recordVersion || len(r.b) < len(before) {
 		return a, before, errCorrupt
 	}
-	r.b = r.b[copy(before[:], r.b):]
-	a.Sequence, a.Position, a.Time = r.uint(), EndOf(r.uint()), r.int()
-	a.Code, a.Changed = Code(r.byte()), uint32(r.uintMax(1<<32-1))
+	r.fill(before[:])
+	a.Sequence = r.uint()
+	a.Position = EndOf(r.uint())
+	a.Time = r.int()
+	a.Code = Code(r.byte())
+	a.Changed = r.uint32()
 	a.AuditNote.read(&r)
 	a.readScope(&r)
-	if a.Kept = len(r.b) == 1 && r.b[0] == keptMark; a.Kept {
+	a.Kept = len(r.b) == 1 && r.b[0] == keptMark
+	if a.Kept {
 		r.byte()
 	}
 	return a, before, r.done()
@@ -347,7 +372,8 @@ func (a *audit) appendChanged(out []Record) []Record {
 	for _, sequence := range a.deleted {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
 	}
-	out = a.appendFrom(a.appendKept(out, false), a.saved)
+	out = a.appendKept(out, false)
+	out = a.appendFrom(out, a.saved)
 	a.deleted, a.saved = nil, a.end()
 	return out
 }
@@ -398,12 +424,14 @@ func (a *audit) hash(m *Machine) uint64 {
 	if len(a.entries) == 0 {
 		return 0
 	}
-	m.scratch = appendUint(append(m.scratch[:0], a.last[:]...), a.first)
+	m.scratch = append(m.scratch[:0], a.last[:]...)
+	m.scratch = appendUint(m.scratch, a.first)
 	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopes
 }
 
 func (c *Audited) encode(b []byte) []byte {
-	b = c.Note.appendScope(c.Note.append(b))
+	b = c.Note.append(b)
+	b = c.Note.appendScope(b)
 	if c.Command != nil {
 		b = AppendCommand(b, c.Command)
 	}
@@ -435,12 +463,14 @@ func (*AuditGroup) needs(*needWalk)   {}
 func (*AuditGroup) apply(*Machine) Result { return Result{} }
 
 func (c *AuditGroup) encode(b []byte) []byte {
-	return c.Note.appendScope(appendUint(c.Note.append(b), uint64(c.Commands)))
+	b = c.Note.append(b)
+	b = appendUint(b, uint64(c.Commands))
+	return c.Note.appendScope(b)
 }
 
 func (c *AuditGroup) decode(r *reader) {
 	c.Note.read(r)
-	c.Commands = uint32(r.uintMax(1<<32 - 1))
+	c.Commands = r.uint32()
 	c.Note.readScope(r)
 }
 
@@ -491,8 +521,10 @@ func AuditTarget(text string, ids []ID) string {
 		for more+1 < len(ids) && ids[more+1] == ids[more]+1 {
 			more++
 		}
-		packed = binary.AppendUvarint(binary.AppendUvarint(packed, uint64(ids[0]-previous)), uint64(more))
-		previous, ids = ids[more], ids[more+1:]
+		packed = binary.AppendUvarint(packed, uint64(ids[0]-previous))
+		packed = binary.AppendUvarint(packed, uint64(more))
+		previous = ids[more]
+		ids = ids[more+1:]
 	}
 	return text + auditIDsPrefix + base64.RawURLEncoding.EncodeToString(packed)
 }
@@ -520,7 +552,8 @@ func AuditTargetHas(target string, id ID) bool {
 		if uint64(id-first) <= more {
 			return true
 		}
-		previous, packed = first+ID(more), packed[n+k:]
+		previous = first + ID(more)
+		packed = packed[n+k:]
 	}
 }
 

@@ -61,7 +61,8 @@ const (
 )
 
 func (c *CreateBatch) encode(b []byte) []byte {
-	b = appendInt(appendBytes(b, c.Name), c.IdleTimeout)
+	b = appendBytes(b, c.Name)
+	b = appendInt(b, c.IdleTimeout)
 	for _, t := range c.Callbacks {
 		b = appendBool(b, t != nil)
 		if t != nil {
@@ -75,7 +76,8 @@ func (c *CreateBatch) encode(b []byte) []byte {
 }
 
 func (c *CreateBatch) decode(r *reader) {
-	c.Name, c.IdleTimeout = r.string(), r.int()
+	c.Name = r.string()
+	c.IdleTimeout = r.int()
 	for i := range c.Callbacks {
 		if r.bool() {
 			c.Callbacks[i] = new(NewTask)
@@ -87,8 +89,9 @@ func (c *CreateBatch) decode(r *reader) {
 	}
 }
 
-func (c *CloseBatch) encode(b []byte) []byte  { return appendUint(b, uint64(c.ID)) }
-func (c *CloseBatch) decode(r *reader)        { c.ID = ID(r.uint()) }
+func (c *CloseBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
+func (c *CloseBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
+
 func (c *CancelBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
 
@@ -124,10 +127,16 @@ func (o *BatchOwner) size() int {
 	return len(o.Name) + namesSize(o.Queues)
 }
 
-func (o *BatchOwner) append(b []byte) []byte { return appendNames(appendBytes(b, o.Name), o.Queues) }
+func (o *BatchOwner) append(b []byte) []byte {
+	b = appendBytes(b, o.Name)
+	return appendNames(b, o.Queues)
+}
 
 func readBatchOwner(r *reader) *BatchOwner {
-	o := &BatchOwner{Name: r.string(), Queues: r.names()}
+	o := &BatchOwner{
+		Name:   r.string(),
+		Queues: r.names(),
+	}
 	if o.isZero() { // an absent owner is never encoded
 		r.fail()
 	}

@@ -2,28 +2,41 @@ package task
 
 import "strings"
 
-// append encodes a batch. The lists of pending work and the alarms are derived from this record on loading.
+// append encodes a batch. The lists of pending work and the alarms are derived from this record on
+// loading.
 func (b *batch) append(to []byte) []byte {
-	to = appendBytes(append(to, recordVersion), b.name)
-	to = appendInt(appendInt(appendInt(to, b.created), b.closed), b.ended)
-	to = appendBool(appendInt(appendInt(to, b.idle), b.active), b.expired)
+	to = append(to, recordVersion)
+	to = appendBytes(to, b.name)
+	to = appendInt(to, b.created)
+	to = appendInt(to, b.closed)
+	to = appendInt(to, b.ended)
+	to = appendInt(to, b.idle)
+	to = appendInt(to, b.active)
+	to = appendBool(to, b.expired)
 	for _, n := range b.totals() {
 		to = appendUint(to, *n)
 	}
-	to = appendUint(appendUint(appendBool(to, b.cancelled), uint64(b.mark)), uint64(b.cursor))
+	to = appendBool(to, b.cancelled)
+	to = appendUint(to, uint64(b.mark))
+	to = appendUint(to, uint64(b.cursor))
 	for i := range b.callbacks {
 		c := &b.callbacks[i]
 		to = append(to, byte(c.state))
 		if c.state != CallbackNone {
-			to = appendInt(appendBytes(to, c.template), c.at)
-			to = append(appendUint(to, uint64(c.task)), byte(c.code))
-			to = appendInt(appendInt(appendUint(to, uint64(c.tries)), c.since), c.next)
+			to = appendBytes(to, c.template)
+			to = appendInt(to, c.at)
+			to = appendUint(to, uint64(c.task))
+			to = append(to, byte(c.code))
+			to = appendUint(to, uint64(c.tries))
+			to = appendInt(to, c.since)
+			to = appendInt(to, c.next)
 		}
 	}
 	return b.appendTags(to)
 }
 
-// Tags of the optional fields that follow a batch record from level 5 on. They are part of the state file's format.
+// Tags of the optional fields that follow a batch record from level 5 on. They are part of the
+// state file's format.
 const (
 	tagBatchOwner = iota + 1
 	tagBatchHold
@@ -33,10 +46,13 @@ const (
 
 func (b *batch) appendTags(to []byte) []byte {
 	if b.owner != nil {
-		to = b.owner.append(append(to, tagBatchOwner))
+		to = append(to, tagBatchOwner)
+		to = b.owner.append(to)
 	}
 	for _, h := range b.holds {
-		to = appendUint(appendUint(append(to, tagBatchHold), uint64(h.queue)), h.sequence)
+		to = append(to, tagBatchHold)
+		to = appendUint(to, uint64(h.queue))
+		to = appendUint(to, h.sequence)
 	}
 	for k := range b.callbacks {
 		if b.callbacks[k].live {
@@ -44,7 +60,8 @@ func (b *batch) appendTags(to []byte) []byte {
 		}
 	}
 	if b.callbackFinishedAt != 0 {
-		to = appendInt(append(to, tagBatchCallbackFinished), b.callbackFinishedAt)
+		to = append(to, tagBatchCallbackFinished)
+		to = appendInt(to, b.callbackFinishedAt)
 	}
 	return to
 }
@@ -55,14 +72,18 @@ func (b *batch) readTags(r *reader) {
 		case tagBatchOwner:
 			b.owner = readBatchOwner(r).clone()
 		case tagBatchHold:
-			h := &resultHold{queue: uint32(r.uintMax(maxQueueNumbers)), sequence: r.uint()}
+			h := &resultHold{
+				queue:    uint32(r.uintMax(maxQueueNumbers)),
+				sequence: r.uint(),
+			}
 			if n := len(b.holds); h.queue == 0 || n > 0 && h.queue <= b.holds[n-1].queue {
 				r.fail()
 			}
 			b.holds = append(b.holds, h)
 		case tagBatchLiveCallback:
 			c := &b.callbacks[r.byteMax(byte(callbackKinds-1))]
-			if c.live = true; c.state != CallbackDone {
+			c.live = true
+			if c.state != CallbackDone {
 				r.fail()
 			}
 		case tagBatchCallbackFinished:
@@ -83,18 +104,29 @@ func (b *batch) totals() []*uint64 {
 func (m *Machine) readBatch(id ID, v []byte) error {
 	r := reader{b: v}
 	version := r.byte()
-	b := &batch{id: id, name: strings.Clone(r.string()), created: r.int(), closed: r.int(), ended: r.int()}
-	b.idle, b.active, b.expired = r.int(), r.int(), r.bool()
+	b := &batch{
+		id:      id,
+		name:    strings.Clone(r.string()),
+		created: r.int(),
+		closed:  r.int(),
+		ended:   r.int(),
+		idle:    r.int(),
+		active:  r.int(),
+		expired: r.bool(),
+	}
 	for _, n := range b.totals() {
 		*n = r.uint()
 	}
-	b.cancelled, b.mark, b.cursor = r.bool(), ID(r.uint()), ID(r.uint())
+	b.cancelled = r.bool()
+	b.mark = ID(r.uint())
+	b.cursor = ID(r.uint())
 	for i := range b.callbacks {
 		b.callbacks[i].read(&r)
 	}
 	b.readTags(&r)
 	known := m.batches.order
-	if r.done() != nil || version != recordVersion || id >= m.nextID || len(known) > 0 && id <= known[len(known)-1] {
+	outOfOrder := len(known) > 0 && id <= known[len(known)-1]
+	if r.done() != nil || version != recordVersion || id >= m.nextID || outOfOrder {
 		return errCorrupt
 	}
 	m.batches.add(b)
@@ -110,20 +142,27 @@ func (m *Machine) readBatch(id ID, v []byte) error {
 }
 
 func (c *callback) read(r *reader) {
-	if c.state = CallbackState(r.byteMax(byte(callbackStates - 1))); c.state == CallbackNone {
+	c.state = CallbackState(r.byteMax(byte(callbackStates - 1)))
+	if c.state == CallbackNone {
 		return
 	}
 	c.template = append([]byte(nil), r.bytes()...)
-	c.at, c.task, c.code = r.int(), ID(r.uint()), Code(r.byteMax(byte(codeCount-1)))
-	c.tries, c.since, c.next = uint32(r.uintMax(1<<32-1)), r.int(), r.int()
+	c.at = r.int()
+	c.task = ID(r.uint())
+	c.code = Code(r.byteMax(byte(codeCount - 1)))
+	c.tries = r.uint32()
+	c.since = r.int()
+	c.next = r.int()
 	t := reader{b: c.template}
 	var n NewTask
-	if n.read(&t); t.done() != nil || !n.validCallback() || !c.validNext() {
+	n.read(&t)
+	if t.done() != nil || !n.validCallback() || !c.validNext() {
 		r.fail()
 	}
 }
 
-// validNext reports whether the retry time is consistent with the state. A callback that is due for a retry keeps its retry time.
+// validNext reports whether the retry time is consistent with the state. A callback that is due for
+// a retry keeps its retry time.
 func (c *callback) validNext() bool {
 	switch c.state {
 	case CallbackRefused:

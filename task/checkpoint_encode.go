@@ -34,7 +34,8 @@ func encodeRequest(m *Machine, b []byte, k recordKey) []byte {
 
 func encodeWindow(m *Machine, b []byte, k recordKey) []byte {
 	if e, ok := m.unique[k.key]; ok && !m.hasKey(e.holder, k.key) {
-		return appendOwner(e.append(b), m.meter.queueOfWindow(k.key))
+		b = e.append(b)
+		return appendOwner(b, m.meter.queueOfWindow(k.key))
 	}
 	return nil
 }

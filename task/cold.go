@@ -113,107 +113,145 @@ func newCold(t *NewTask, l *resolvedParents) cold {
 
 func (c *cold) append(b []byte) []byte {
 	if c.batch != 0 { // batchOf relies on the batch being the first field
-		b = appendUint(append(b, coldBatch), uint64(c.batch))
+		b = append(b, coldBatch)
+		b = appendUint(b, uint64(c.batch))
 	}
 	if c.outside { // isOutside relies on its position
 		b = append(b, coldOutside)
 	}
 	if c.uniqueKey != "" {
-		b = appendInt(appendBytes(append(b, coldUnique), c.uniqueKey), c.uniqueWindow)
+		b = append(b, coldUnique)
+		b = appendBytes(b, c.uniqueKey)
+		b = appendInt(b, c.uniqueWindow)
 	}
 	if c.fairKey != "" {
-		b = appendBytes(append(b, coldFairKey), c.fairKey)
+		b = append(b, coldFairKey)
+		b = appendBytes(b, c.fairKey)
 	}
 	if len(c.labels) > 0 {
-		b = appendLabels(append(b, coldLabels), c.labels)
+		b = append(b, coldLabels)
+		b = appendLabels(b, c.labels)
 	}
 	if c.trace != "" {
-		b = appendBytes(append(b, coldTrace), c.trace)
+		b = append(b, coldTrace)
+		b = appendBytes(b, c.trace)
 	}
 	if !c.backoff.IsZero() {
-		b = appendBackoff(append(b, coldBackoff), c.backoff)
+		b = append(b, coldBackoff)
+		b = appendBackoff(b, c.backoff)
 	}
 	if len(c.waits) > 0 {
-		b = appendIDs(append(b, coldWaits), c.waits)
+		b = append(b, coldWaits)
+		b = appendIDs(b, c.waits)
 	}
 	if c.retryOf != 0 {
-		b = appendUint(append(b, coldRetryOf), uint64(c.retryOf))
+		b = append(b, coldRetryOf)
+		b = appendUint(b, uint64(c.retryOf))
 	}
 	if len(c.errors) > 0 {
-		b = appendErrors(append(b, coldErrors), c.errors)
+		b = append(b, coldErrors)
+		b = appendErrors(b, c.errors)
 	}
 	if p := c.progress; p.At != 0 {
-		b = append(appendInt(append(b, coldProgress), p.At), p.Percent)
+		b = append(b, coldProgress)
+		b = appendInt(b, p.At)
+		b = append(b, p.Percent)
 		b = appendBytes(b, p.Message)
 	}
 	if c.singleton != "" {
-		b = appendBytes(append(b, coldSingleton), c.singleton)
+		b = append(b, coldSingleton)
+		b = appendBytes(b, c.singleton)
 	}
 	if len(c.require) > 0 {
-		b = appendLabels(append(b, coldRequire), c.require)
+		b = append(b, coldRequire)
+		b = appendLabels(b, c.require)
 	}
 	if c.sticky != "" {
-		b = appendBytes(append(b, coldSticky), c.sticky)
+		b = append(b, coldSticky)
+		b = appendBytes(b, c.sticky)
 	}
 	if c.tick.schedule != "" {
-		b = appendInt(appendBytes(append(b, coldTick), c.tick.schedule), c.tick.nominal)
+		b = append(b, coldTick)
+		b = appendBytes(b, c.tick.schedule)
+		b = appendInt(b, c.tick.nominal)
 	}
 	if c.origin != "" {
-		b = appendBytes(append(b, coldOrigin), c.origin)
+		b = append(b, coldOrigin)
+		b = appendBytes(b, c.origin)
 	}
 	if len(c.parents) > 0 {
-		b = appendEdges(append(b, coldParents), c.parents)
+		b = append(b, coldParents)
+		b = appendEdges(b, c.parents)
 	}
 	if c.onFailure != 0 {
 		b = append(b, coldParentFailure, byte(c.onFailure))
 	}
 	if c.workflow != 0 {
-		b = appendBytes(appendUint(append(b, coldMember), uint64(c.workflow)), c.ref)
+		b = append(b, coldMember)
+		b = appendUint(b, uint64(c.workflow))
+		b = appendBytes(b, c.ref)
 	}
 	if c.callbackOf != 0 {
-		b = append(appendUint(append(b, coldCallback), uint64(c.callbackOf)), byte(c.callback))
+		b = append(b, coldCallback)
+		b = appendUint(b, uint64(c.callbackOf))
+		b = append(b, byte(c.callback))
 	}
 	if c.rank != 0 {
-		b = appendUint(append(b, coldRank), uint64(c.rank))
+		b = append(b, coldRank)
+		b = appendUint(b, uint64(c.rank))
 	}
 	if len(c.joined) > 0 {
-		b = appendIDs(append(b, coldJoined), c.joined)
+		b = append(b, coldJoined)
+		b = appendIDs(b, c.joined)
 	}
 	if c.blockedRank != 0 {
-		b = appendUint(append(b, coldAgain), uint64(c.blockedRank))
+		b = append(b, coldAgain)
+		b = appendUint(b, uint64(c.blockedRank))
 	}
 	if c.ordered {
 		b = append(b, coldOrdered)
 	}
 	if c.spawner != 0 {
-		b = appendUint(append(b, coldSpawner), uint64(c.spawner))
+		b = append(b, coldSpawner)
+		b = appendUint(b, uint64(c.spawner))
 	}
 	if len(c.interruptions) > 0 {
-		b = appendInterruptions(append(b, coldInterruptions), c.interruptions)
+		b = append(b, coldInterruptions)
+		b = appendInterruptions(b, c.interruptions)
 	}
 	if c.delayed.delay != NotDelayed {
-		b = c.delayed.append(append(b, coldDelayed))
+		b = append(b, coldDelayed)
+		b = c.delayed.append(b)
 	}
 	if c.lostLeases != 0 {
-		b = appendUint(append(b, coldLostLeases), uint64(c.lostLeases))
+		b = append(b, coldLostLeases)
+		b = appendUint(b, uint64(c.lostLeases))
 	}
 	if c.unreached.Since != 0 {
-		b = appendBytes(appendInt(append(b, coldUnreached), c.unreached.Since), c.unreached.Reason)
+		b = append(b, coldUnreached)
+		b = appendInt(b, c.unreached.Since)
+		b = appendBytes(b, c.unreached.Reason)
 	}
 	if c.handler.Kind != "" {
-		b = c.handler.append(append(b, coldHandler))
+		b = append(b, coldHandler)
+		b = c.handler.append(b)
 	}
 	if c.failure != nil {
-		b = c.failure.append(append(b, coldFailure))
+		b = append(b, coldFailure)
+		b = c.failure.append(b)
 	}
 	if c.streak.queue != 0 {
-		b = appendUint(appendUint(append(b, coldStreak), uint64(c.streak.queue)), c.streak.number)
+		b = append(b, coldStreak)
+		b = appendUint(b, uint64(c.streak.queue))
+		b = appendUint(b, c.streak.number)
 	}
 	if len(c.steps) > 0 {
-		b = appendBytes(append(b, coldSteps), c.steps)
+		b = append(b, coldSteps)
+		b = appendBytes(b, c.steps)
 	}
 	if c.journal != nil {
-		b = append(append(b, coldJournal), c.journal...)
+		b = append(b, coldJournal)
+		b = append(b, c.journal...)
 	}
 	return b
 }
@@ -222,9 +260,14 @@ func appendErrors(b []byte, errors []AttemptError) []byte {
 	b = appendUint(b, uint64(len(errors)))
 	for i := range errors {
 		e := &errors[i]
-		b = appendFlagged(appendUint(appendInt(b, e.At), uint64(e.Attempt)), byte(e.Cause), e.ofStep())
-		if b = appendBytes(appendBytes(b, e.Message), e.Worker); e.ofStep() {
-			b = appendUint(appendBytes(b, e.Step), uint64(e.StepAttempt))
+		b = appendInt(b, e.At)
+		b = appendUint(b, uint64(e.Attempt))
+		b = appendFlagged(b, byte(e.Cause), e.ofStep())
+		b = appendBytes(b, e.Message)
+		b = appendBytes(b, e.Worker)
+		if e.ofStep() {
+			b = appendBytes(b, e.Step)
+			b = appendUint(b, uint64(e.StepAttempt))
 		}
 	}
 	return b
@@ -243,12 +286,20 @@ func (r *reader) errorsInto(errors []AttemptError) []AttemptError {
 }
 
 func (r *reader) error() AttemptError {
-	e := AttemptError{At: r.int(), Attempt: uint16(r.uintMax(1<<16 - 1))}
+	e := AttemptError{
+		At:      r.int(),
+		Attempt: r.uint16(),
+	}
 	cause, ofStep := r.flagged(byte(causeCount - 1))
-	if e.Cause, e.Message, e.Worker = Cause(cause), r.string(), r.string(); !ofStep {
+	e.Cause = Cause(cause)
+	e.Message = r.string()
+	e.Worker = r.string()
+	if !ofStep {
 		return e
 	}
-	if e.Step, e.StepAttempt = r.string(), r.number(); e.Step == "" {
+	e.Step = r.string()
+	e.StepAttempt = r.uint32()
+	if e.Step == "" {
 		r.fail()
 	}
 	return e
@@ -269,7 +320,8 @@ func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 			continue
 		}
 		for range r.count() {
-			last, ok = r.error(), true
+			last = r.error()
+			ok = true
 		}
 	}
 	return last, ok
@@ -278,7 +330,8 @@ func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 func (c *cold) readField(r *reader, tag byte) {
 	switch tag {
 	case coldUnique:
-		c.uniqueKey, c.uniqueWindow = r.string(), r.int()
+		c.uniqueKey = r.string()
+		c.uniqueWindow = r.int()
 	case coldFairKey:
 		c.fairKey = r.string()
 	case coldLabels:
@@ -294,7 +347,11 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldErrors:
 		c.errors = r.errorsInto(c.errors)
 	case coldProgress:
-		c.progress = ProgressNote{At: r.int(), Percent: r.byteMax(100), Message: r.string()}
+		c.progress = ProgressNote{
+			At:      r.int(),
+			Percent: r.byteMax(100),
+			Message: r.string(),
+		}
 	case coldSingleton:
 		c.singleton = r.string()
 	case coldRequire:
@@ -302,7 +359,10 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldSticky:
 		c.sticky = r.string()
 	case coldTick:
-		c.tick = tickRef{schedule: r.string(), nominal: r.int()}
+		c.tick = tickRef{
+			schedule: r.string(),
+			nominal:  r.int(),
+		}
 	case coldOrigin:
 		c.origin = r.string()
 	case coldParents:
@@ -310,11 +370,13 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldParentFailure:
 		c.onFailure = ParentFailure(r.byteMax(byte(parentFailureCount - 1)))
 	case coldMember:
-		c.workflow, c.ref = ID(r.uint()), r.string()
+		c.workflow = ID(r.uint())
+		c.ref = r.string()
 	case coldBatch:
 		c.batch = ID(r.uint())
 	case coldCallback:
-		c.callbackOf, c.callback = ID(r.uint()), CallbackKind(r.byteMax(byte(callbackKinds-1)))
+		c.callbackOf = ID(r.uint())
+		c.callback = CallbackKind(r.byteMax(byte(callbackKinds - 1)))
 	case coldRank:
 		c.rank = ID(r.uint())
 	case coldJoined:
@@ -330,9 +392,12 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldDelayed:
 		c.delayed = r.attemptDelay()
 	case coldLostLeases:
-		c.lostLeases = uint16(r.uintMax(1<<16 - 1))
+		c.lostLeases = r.uint16()
 	case coldUnreached:
-		c.unreached = Unreached{Since: r.int(), Reason: r.string()}
+		c.unreached = Unreached{
+			Since:  r.int(),
+			Reason: r.string(),
+		}
 	case coldOutside:
 		c.outside = true
 	case coldHandler:
@@ -340,11 +405,16 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldFailure:
 		c.failure = r.failedTask()
 	case coldStreak:
-		c.streak = streakRef{uint32(r.uintMax(maxQueueNumbers)), r.uint()}
+		c.streak = streakRef{
+			queue:  uint32(r.uintMax(maxQueueNumbers)),
+			number: r.uint(),
+		}
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:
-		if c.journal, r.b = r.b, nil; len(c.journal) < journalHeader {
+		c.journal = r.b
+		r.b = nil
+		if len(c.journal) < journalHeader {
 			c.journal = nil
 			r.fail()
 		}
@@ -378,14 +448,16 @@ func (m *Machine) readCold(r *record, c *cold) {
 // decode decodes fields that setCold stored. It panics if they are corrupt.
 func (c *cold) decode(b []byte) {
 	rd := reader{b: b}
-	if c.read(&rd); rd.bad {
+	c.read(&rd)
+	if rd.bad {
 		panic("task: cold fields in memory don't decode")
 	}
 }
 
 // setCold replaces a task's cold fields.
 func (m *Machine) setCold(r *record, c cold) {
-	if r.flags &^= flagErrors; len(c.errors) > 0 {
+	r.flags &^= flagErrors
+	if len(c.errors) > 0 {
 		r.flags |= flagErrors
 	}
 	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lost {
@@ -489,7 +561,10 @@ func (m *Machine) recordInterruption(r *record, worker string) {
 func appendInterruptions(b []byte, list []Interruption) []byte {
 	b = appendUint(b, uint64(len(list)))
 	for _, i := range list {
-		b = appendBytes(appendUint(appendInt(appendInt(b, i.StartedAt), i.EndedAt), uint64(i.Attempt)), i.Worker)
+		b = appendInt(b, i.StartedAt)
+		b = appendInt(b, i.EndedAt)
+		b = appendUint(b, uint64(i.Attempt))
+		b = appendBytes(b, i.Worker)
 	}
 	return b
 }
@@ -497,7 +572,12 @@ func appendInterruptions(b []byte, list []Interruption) []byte {
 func (r *reader) interruptions() []Interruption {
 	list := make([]Interruption, r.count())
 	for i := range list {
-		list[i] = Interruption{StartedAt: r.int(), EndedAt: r.int(), Attempt: uint16(r.uintMax(1<<16 - 1)), Worker: r.string()}
+		list[i] = Interruption{
+			StartedAt: r.int(),
+			EndedAt:   r.int(),
+			Attempt:   r.uint16(),
+			Worker:    r.string(),
+		}
 	}
 	return list
 }
@@ -530,15 +610,18 @@ type LimitErrorDetail struct {
 }
 
 func (c *LimitErrorDetail) encode(b []byte) []byte {
-	if b = append(b, byte(c.Detail)); c.Quota != 0 {
+	b = append(b, byte(c.Detail))
+	if c.Quota != 0 {
 		b = appendUint(b, c.Quota)
 	}
 	return b
 }
 
 func (c *LimitErrorDetail) decode(r *reader) {
-	if c.Detail = ErrorDetail(r.byteMax(byte(DetailNone))); len(r.b) > 0 {
-		if c.Quota = r.uint(); c.Quota == 0 {
+	c.Detail = ErrorDetail(r.byteMax(byte(DetailNone)))
+	if len(r.b) > 0 {
+		c.Quota = r.uint()
+		if c.Quota == 0 {
 			r.fail()
 		}
 	}

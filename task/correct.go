@@ -17,16 +17,24 @@ type Correct struct {
 }
 
 func (c *Correct) encode(b []byte) []byte {
-	b = append(appendBytes(appendUint(b, uint64(c.ID)), c.Queue), c.Priority)
-	b = appendBytes(appendBool(b, c.SetPayload), c.Payload)
-	b = appendInt(appendBool(b, c.SetTimeout), c.Timeout)
+	b = appendUint(b, uint64(c.ID))
+	b = appendBytes(b, c.Queue)
+	b = append(b, c.Priority)
+	b = appendBool(b, c.SetPayload)
+	b = appendBytes(b, c.Payload)
+	b = appendBool(b, c.SetTimeout)
+	b = appendInt(b, c.Timeout)
 	return appendBool(b, c.Retry)
 }
 
 func (c *Correct) decode(r *reader) {
-	c.ID, c.Queue, c.Priority = ID(r.uint()), r.string(), r.byte()
-	c.SetPayload, c.Payload = r.bool(), r.bytes()
-	c.SetTimeout, c.Timeout = r.bool(), r.int()
+	c.ID = ID(r.uint())
+	c.Queue = r.string()
+	c.Priority = r.byte()
+	c.SetPayload = r.bool()
+	c.Payload = r.bytes()
+	c.SetTimeout = r.bool()
+	c.Timeout = r.int()
 	c.Retry = r.bool()
 	if c.Priority >= priorities && c.Priority != KeepPriority {
 		r.fail()

@@ -110,20 +110,29 @@ func (m *Machine) raiseCounters(least Counters, now Time) {
 }
 
 func (c *AdvanceCounters) encode(b []byte) []byte {
-	b = appendInt(appendUint(b, c.Spare), c.Now)
+	b = appendUint(b, c.Spare)
+	b = appendInt(b, c.Now)
 	if l := c.Least; l != (Counters{}) {
-		b = appendUint(appendUint(b, uint64(l.NextID)), l.LastToken)
-		b = appendUint(appendUint(b, l.LastSession), l.LastProducer)
+		b = appendUint(b, uint64(l.NextID))
+		b = appendUint(b, l.LastToken)
+		b = appendUint(b, l.LastSession)
+		b = appendUint(b, l.LastProducer)
 	}
 	return b
 }
 
 func (c *AdvanceCounters) decode(r *reader) {
-	c.Spare, c.Now = r.uint(), r.int()
+	c.Spare = r.uint()
+	c.Now = r.int()
 	if len(r.b) == 0 {
 		return
 	}
-	c.Least = Counters{ID(r.uint()), r.uint(), r.uint(), r.uint()}
+	c.Least = Counters{
+		NextID:       ID(r.uint()),
+		LastToken:    r.uint(),
+		LastSession:  r.uint(),
+		LastProducer: r.uint(),
+	}
 	if c.Least == (Counters{}) { // the encoding is unique
 		r.fail()
 	}

@@ -82,11 +82,14 @@ func (e *deadLetterExpiry) rewind(to Time) {
 }
 
 func (e *deadLetterExpiry) append(b []byte) []byte {
-	return appendUint(appendInt(b, e.due), uint64(e.cursor))
+	b = appendInt(b, e.due)
+	return appendUint(b, uint64(e.cursor))
 }
 
 func (e *deadLetterExpiry) read(r *reader) {
-	if e.due, e.cursor = r.int(), ID(r.uint()); e.due < 0 || *e == (deadLetterExpiry{}) {
+	e.due = r.int()
+	e.cursor = ID(r.uint())
+	if e.due < 0 || *e == (deadLetterExpiry{}) {
 		r.fail()
 	}
 }

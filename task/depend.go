@@ -291,19 +291,27 @@ type ParentOutcome struct {
 }
 
 func (o *ParentOutcome) append(b []byte) []byte {
-	b = append(appendUint(b, uint64(o.ID)), byte(o.State))
-	return appendBool(appendBytes(appendBytes(b, o.Ref), o.Result), o.Omitted)
+	b = appendUint(b, uint64(o.ID))
+	b = append(b, byte(o.State))
+	b = appendBytes(b, o.Ref)
+	b = appendBytes(b, o.Result)
+	return appendBool(b, o.Omitted)
 }
 
 func (o *ParentOutcome) read(r *reader) {
-	o.ID, o.State = ID(r.uint()), State(r.byteMax(byte(stateCount-1)))
-	o.Ref, o.Result, o.Omitted = r.string(), r.bytes(), r.bool()
+	o.ID = ID(r.uint())
+	o.State = State(r.byteMax(byte(stateCount - 1)))
+	o.Ref = r.string()
+	o.Result = r.bytes()
+	o.Omitted = r.bool()
 }
 
 func appendEdges(b []byte, edges []Edge) []byte {
 	b = appendUint(b, uint64(len(edges)))
 	for _, e := range edges {
-		b = append(appendUint(appendUint(b, uint64(e.Parent)), uint64(e.Member)), byte(e.When))
+		b = appendUint(b, uint64(e.Parent))
+		b = appendUint(b, uint64(e.Member))
+		b = append(b, byte(e.When))
 	}
 	return b
 }
@@ -315,7 +323,11 @@ func (r *reader) edges() []Edge {
 	}
 	edges := make([]Edge, n)
 	for i := range edges {
-		edges[i] = Edge{ID(r.uint()), uint32(r.uintMax(1<<32 - 1)), EdgeWhen(r.byteMax(byte(edgeWhenCount - 1)))}
+		edges[i] = Edge{
+			Parent: ID(r.uint()),
+			Member: r.uint32(),
+			When:   EdgeWhen(r.byteMax(byte(edgeWhenCount - 1))),
+		}
 	}
 	return edges
 }
@@ -327,7 +339,9 @@ func (t *NewTask) usesGraph() bool {
 
 // appendGraph encodes the fields for workflows and conditional dependencies.
 func (t *NewTask) appendGraph(b []byte) []byte {
-	b = appendEdges(append(appendBytes(b, t.Ref), byte(t.OnParentFailure)), t.Edges)
+	b = appendBytes(b, t.Ref)
+	b = append(b, byte(t.OnParentFailure))
+	b = appendEdges(b, t.Edges)
 	b = appendUint(b, uint64(len(t.Ended)))
 	for i := range t.Ended {
 		b = t.Ended[i].append(b)
@@ -336,7 +350,9 @@ func (t *NewTask) appendGraph(b []byte) []byte {
 }
 
 func (t *NewTask) readGraph(r *reader) {
-	t.Ref, t.OnParentFailure, t.Edges = r.string(), ParentFailure(r.byteMax(byte(parentFailureCount-1))), r.edges()
+	t.Ref = r.string()
+	t.OnParentFailure = ParentFailure(r.byteMax(byte(parentFailureCount - 1)))
+	t.Edges = r.edges()
 	if n := r.count(); n > 0 {
 		t.Ended = make([]ParentOutcome, n)
 		for i := range t.Ended {

@@ -26,7 +26,10 @@ func (f *dispatchKeys) needsOwnLane() bool {
 
 // append encodes the keys for lookup in a dispatchKeyTable.
 func (f *dispatchKeys) append(b []byte) []byte {
-	return appendLabels(appendBytes(appendBytes(appendBytes(b, f.fairKey), f.singleton), f.sticky), f.require)
+	b = appendBytes(b, f.fairKey)
+	b = appendBytes(b, f.singleton)
+	b = appendBytes(b, f.sticky)
+	return appendLabels(b, f.require)
 }
 
 // dispatchKeysOf returns the dispatch keys in a task's cold fields. Below LevelFeatures there are none, and a fair key is only
@@ -77,7 +80,10 @@ func (t *dispatchKeyTable) acquire(f dispatchKeys, requirements *interner[string
 	}
 	h := internedKeys{key: string(t.key), refs: 1}
 	h.dispatchKeys = dispatchKeys{
-		fairKey: strings.Clone(f.fairKey), singleton: strings.Clone(f.singleton), sticky: strings.Clone(f.sticky), require: cloneLabels(f.require),
+		fairKey:   strings.Clone(f.fairKey),
+		singleton: strings.Clone(f.singleton),
+		sticky:    strings.Clone(f.sticky),
+		require:   cloneLabels(f.require),
 	}
 	if len(f.require) > 0 {
 		h.requirement = requirements.acquire(string(appendLabels(nil, f.require)))

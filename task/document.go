@@ -253,8 +253,12 @@ func (m *Machine) touchDocument(key uniqueKey, space DocumentSpace) uint64 {
 }
 
 func (d *document) append(b []byte) []byte {
-	b = appendBytes(append(b, recordVersion, byte(d.Space)), d.Name)
-	return appendBytes(appendInt(appendUint(b, d.Revision), d.ChangedAt), d.Body)
+	b = append(b, recordVersion)
+	b = append(b, byte(d.Space))
+	b = appendBytes(b, d.Name)
+	b = appendUint(b, d.Revision)
+	b = appendInt(b, d.ChangedAt)
+	return appendBytes(b, d.Body)
 }
 
 func (d *document) hashNow(m *Machine) uint64 {
@@ -265,7 +269,12 @@ func (d *document) hashNow(m *Machine) uint64 {
 func (m *Machine) readDocument(key, b []byte) error {
 	r := reader{b: b}
 	version := r.byte()
-	d := &document{Document: Document{Space: DocumentSpace(r.byte()), Name: strings.Clone(r.string()), Revision: r.uint(), ChangedAt: r.int()}}
+	d := &document{Document: Document{
+		Space:     DocumentSpace(r.byte()),
+		Name:      strings.Clone(r.string()),
+		Revision:  r.uint(),
+		ChangedAt: r.int(),
+	}}
 	d.Body = bytes.Clone(r.bytes())
 	own := documentKey(d.Space, d.Name)
 	if r.done() != nil || version != recordVersion || d.Space == 0 || d.Revision == 0 || !bytes.Equal(key, own[:]) {
@@ -278,17 +287,27 @@ func (m *Machine) readDocument(key, b []byte) error {
 }
 
 func (c *PutDocument) encode(b []byte) []byte {
-	return appendUint(appendBytes(appendBytes(append(b, byte(c.Space)), c.Name), c.Body), c.If)
+	b = append(b, byte(c.Space))
+	b = appendBytes(b, c.Name)
+	b = appendBytes(b, c.Body)
+	return appendUint(b, c.If)
 }
 
 func (c *PutDocument) decode(r *reader) {
-	c.Space, c.Name, c.Body, c.If = DocumentSpace(r.byte()), r.string(), r.bytes(), r.uint()
+	c.Space = DocumentSpace(r.byte())
+	c.Name = r.string()
+	c.Body = r.bytes()
+	c.If = r.uint()
 }
 
 func (c *DeleteDocument) encode(b []byte) []byte {
-	return appendUint(appendBytes(append(b, byte(c.Space)), c.Name), c.If)
+	b = append(b, byte(c.Space))
+	b = appendBytes(b, c.Name)
+	return appendUint(b, c.If)
 }
 
 func (c *DeleteDocument) decode(r *reader) {
-	c.Space, c.Name, c.If = DocumentSpace(r.byte()), r.string(), r.uint()
+	c.Space = DocumentSpace(r.byte())
+	c.Name = r.string()
+	c.If = r.uint()
 }

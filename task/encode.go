@@ -1,6 +1,7 @@
 package task
 
-// This file has the encode and decode methods of the core commands. Released encodings never change; tail.go says where new fields go.
+// This file has the encode and decode methods of the core commands. Released encodings never
+// change; tail.go says where new fields go.
 
 // Presence bits of a NewTask's optional fields, which keep the encoding of a plain task small.
 const (
@@ -72,17 +73,21 @@ func (t *NewTask) append(b []byte) []byte {
 	b = appendBytes(b, t.Payload)
 	b = append(b, t.Priority)
 	if p&hasRunAt != 0 {
-		b = appendInt(appendInt(b, t.RunAt), t.Delay)
+		b = appendInt(b, t.RunAt)
+		b = appendInt(b, t.Delay)
 	}
 	if p&hasLimits != 0 {
-		b = append(appendUint(b, uint64(t.MaxAttempts)), t.MaxWorkerDeaths)
+		b = appendUint(b, uint64(t.MaxAttempts))
+		b = append(b, t.MaxWorkerDeaths)
 	}
 	if p&hasTimes != 0 {
-		b = appendInt(appendInt(b, t.Timeout), t.TTL)
+		b = appendInt(b, t.Timeout)
+		b = appendInt(b, t.TTL)
 	}
 	if p&hasUnique != 0 {
 		b = appendBytes(b, t.UniqueKey)
-		b = appendInt(append(b, byte(t.UniqueMode)), t.UniqueWindow)
+		b = append(b, byte(t.UniqueMode))
+		b = appendInt(b, t.UniqueWindow)
 		if t.UniqueMode == UniqueDebounce {
 			b = appendInt(b, t.MaxWait)
 		}
@@ -100,13 +105,16 @@ func (t *NewTask) append(b []byte) []byte {
 		b = appendBackoff(b, t.Backoff)
 	}
 	if p&hasParents != 0 {
-		b = appendIDs(appendIDs(b, t.DependsOn), t.ParentsDone)
+		b = appendIDs(b, t.DependsOn)
+		b = appendIDs(b, t.ParentsDone)
 	}
 	if p&hasRetryOf != 0 {
 		b = appendUint(b, uint64(t.RetryOf))
 	}
 	if p&hasDispatch != 0 {
-		b = appendLabels(appendBytes(appendBytes(b, t.SingletonKey), t.StickyKey), t.Require)
+		b = appendBytes(b, t.SingletonKey)
+		b = appendBytes(b, t.StickyKey)
+		b = appendLabels(b, t.Require)
 	}
 	if p&hasGraph != 0 {
 		b = t.appendGraph(b)
@@ -115,10 +123,12 @@ func (t *NewTask) append(b []byte) []byte {
 		b = appendUint(b, uint64(t.Batch))
 	}
 	if p&hasSteps != 0 {
-		b = appendEntries(appendUint(b, uint64(t.SpawnedBy)), t.Steps)
+		b = appendUint(b, uint64(t.SpawnedBy))
+		b = appendEntries(b, t.Steps)
 	}
 	if p&hasAddedBy != 0 {
-		b = appendUint(appendUint(b, uint64(t.AddedBy.ID)), t.AddedBy.Token)
+		b = appendUint(b, uint64(t.AddedBy.ID))
+		b = appendUint(b, t.AddedBy.Token)
 	}
 	if p&hasStepRules != 0 {
 		b = t.appendStepRules(b)
@@ -127,7 +137,8 @@ func (t *NewTask) append(b []byte) []byte {
 		b = t.appendStepRepairs(b)
 	}
 	if p&hasCallback != 0 {
-		b = append(appendUint(b, uint64(t.callbackOf)), byte(t.callback))
+		b = appendUint(b, uint64(t.callbackOf))
+		b = append(b, byte(t.callback))
 	}
 	if p&hasOnFailure != 0 {
 		b = t.OnFailure.append(b)
@@ -145,16 +156,21 @@ func (t *NewTask) read(r *reader) {
 	t.Payload = r.bytes()
 	t.Priority = r.byteMax(priorities - 1)
 	if p&hasRunAt != 0 {
-		t.RunAt, t.Delay = r.int(), r.int()
+		t.RunAt = r.int()
+		t.Delay = r.int()
 	}
 	if p&hasLimits != 0 {
-		t.MaxAttempts, t.MaxWorkerDeaths = uint16(r.uintMax(1<<16-1)), r.byte()
+		t.MaxAttempts = r.uint16()
+		t.MaxWorkerDeaths = r.byte()
 	}
 	if p&hasTimes != 0 {
-		t.Timeout, t.TTL = r.int(), r.int()
+		t.Timeout = r.int()
+		t.TTL = r.int()
 	}
 	if p&hasUnique != 0 {
-		t.UniqueKey, t.UniqueMode, t.UniqueWindow = r.string(), UniqueMode(r.byteMax(byte(uniqueModeCount-1))), r.int()
+		t.UniqueKey = r.string()
+		t.UniqueMode = UniqueMode(r.byteMax(byte(uniqueModeCount - 1)))
+		t.UniqueWindow = r.int()
 		if t.UniqueMode == UniqueDebounce {
 			t.MaxWait = r.int()
 		}
@@ -172,13 +188,16 @@ func (t *NewTask) read(r *reader) {
 		t.Backoff = r.backoff()
 	}
 	if p&hasParents != 0 {
-		t.DependsOn, t.ParentsDone = r.ids(), r.ids()
+		t.DependsOn = r.ids()
+		t.ParentsDone = r.ids()
 	}
 	if p&hasRetryOf != 0 {
 		t.RetryOf = ID(r.uint())
 	}
 	if p&hasDispatch != 0 {
-		t.SingletonKey, t.StickyKey, t.Require = r.string(), r.string(), r.labels()
+		t.SingletonKey = r.string()
+		t.StickyKey = r.string()
+		t.Require = r.labels()
 	}
 	if p&hasGraph != 0 {
 		t.readGraph(r)
@@ -187,10 +206,14 @@ func (t *NewTask) read(r *reader) {
 		t.Batch = ID(r.uint())
 	}
 	if p&hasSteps != 0 {
-		t.SpawnedBy, t.Steps = ID(r.uint()), r.entries()
+		t.SpawnedBy = ID(r.uint())
+		t.Steps = r.entries()
 	}
 	if p&hasAddedBy != 0 {
-		t.AddedBy = LeaseRef{ID: ID(r.uint()), Token: r.uint()}
+		t.AddedBy = LeaseRef{
+			ID:    ID(r.uint()),
+			Token: r.uint(),
+		}
 	}
 	if p&hasStepRules != 0 {
 		t.readStepRules(r)
@@ -199,7 +222,9 @@ func (t *NewTask) read(r *reader) {
 		t.readStepRepairs(r)
 	}
 	if p&hasCallback != 0 {
-		if t.callbackOf, t.callback = ID(r.uint()), CallbackKind(r.byteMax(byte(callbackKinds-1))); !t.repeatsCallback() {
+		t.callbackOf = ID(r.uint())
+		t.callback = CallbackKind(r.byteMax(byte(callbackKinds - 1)))
+		if !t.repeatsCallback() {
 			r.fail()
 		}
 	}
@@ -209,7 +234,8 @@ func (t *NewTask) read(r *reader) {
 	if p&hasFailure != 0 {
 		t.Failure = r.failedTask()
 	}
-	t.Ordered, t.outside = p&hasOrder != 0, p&hasOutside != 0
+	t.Ordered = p&hasOrder != 0
+	t.outside = p&hasOutside != 0
 	t.Scoped = p&hasScoped != 0
 }
 
@@ -223,15 +249,18 @@ func (c *Enqueue) encode(b []byte) []byte {
 		b = c.Tasks[i].append(b)
 	}
 	if c.Digest != 0 { // no owner starts with a zero, because none is empty
-		b = appendUint(append(b, 0), c.Digest)
+		b = append(b, 0)
+		b = appendUint(b, c.Digest)
 	}
 	return appendOwner(b, c.Owner)
 }
 
 func (c *Enqueue) decode(r *reader) {
-	c.Producer, c.Sequence = r.uint(), r.uint()
-	c.Part, c.AckedBelow = uint32(r.uintMax(1<<32-1)), r.uint()
-	c.Tasks = r.spare.take(int(r.uintMax(uint64(len(r.b) / minNewTask))))
+	c.Producer = r.uint()
+	c.Sequence = r.uint()
+	c.Part = r.uint32()
+	c.AckedBelow = r.uint()
+	c.Tasks = r.spare.take(r.countOf(minNewTask))
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
@@ -245,11 +274,19 @@ func (c *Enqueue) decode(r *reader) {
 	c.Owner = r.owner()
 }
 
-// minNewTask is the smallest encoding of a NewTask. It bounds the allocation that a corrupt count can cause.
+// minNewTask is the smallest encoding of a NewTask: one byte each for the presence bits, queue,
+// kind, payload and priority. It bounds the allocation that a corrupt count can cause.
 const minNewTask = 5
 
-func (c *OpenProducer) encode(b []byte) []byte { return appendOwner(appendBytes(b, c.Name), c.Owner) }
-func (c *OpenProducer) decode(r *reader)       { c.Name, c.Owner = r.string(), r.owner() }
+func (c *OpenProducer) encode(b []byte) []byte {
+	b = appendBytes(b, c.Name)
+	return appendOwner(b, c.Owner)
+}
+
+func (c *OpenProducer) decode(r *reader) {
+	c.Name = r.string()
+	c.Owner = r.owner()
+}
 
 // limitedWeight is added to an encoded weight to indicate that MaxRunning follows.
 const limitedWeight = 1 << 16
@@ -261,7 +298,8 @@ func (c *OpenSession) encode(b []byte) []byte {
 	for _, q := range c.Queues {
 		b = appendBytes(b, q.Queue)
 		if q.MaxRunning > 0 {
-			b = appendUint(appendUint(b, uint64(q.Weight)|limitedWeight), uint64(q.MaxRunning))
+			b = appendUint(b, uint64(q.Weight)|limitedWeight)
+			b = appendUint(b, uint64(q.MaxRunning))
 		} else {
 			b = appendUint(b, uint64(q.Weight))
 		}
@@ -270,29 +308,36 @@ func (c *OpenSession) encode(b []byte) []byte {
 	for _, k := range c.Kinds {
 		b = appendBytes(b, k)
 	}
-	if b = appendLabels(b, c.Labels); c.TTL != 0 || c.Local {
-		b = appendBool(appendInt(b, c.TTL), c.Local)
+	b = appendLabels(b, c.Labels)
+	if c.TTL != 0 || c.Local {
+		b = appendInt(b, c.TTL)
+		b = appendBool(b, c.Local)
 	}
 	return b
 }
 
 func (c *OpenSession) decode(r *reader) {
-	c.Worker, c.Pool = r.string(), r.string()
+	c.Worker = r.string()
+	c.Pool = r.string()
 	c.Queues = make([]QueueWeight, r.count())
 	for i := range c.Queues {
 		q := &c.Queues[i]
 		q.Queue = r.string()
 		weight := r.uintMax(limitedWeight<<1 - 1)
-		if q.Weight = uint16(weight); weight >= limitedWeight {
-			q.MaxRunning = uint16(r.uintMax(1<<16 - 1))
+		q.Weight = uint16(weight)
+		if weight >= limitedWeight {
+			q.MaxRunning = r.uint16()
 		}
 	}
 	c.Kinds = make([]string, r.count())
 	for i := range c.Kinds {
 		c.Kinds[i] = r.string()
 	}
-	if c.Labels = r.labels(); len(r.b) > 0 {
-		if c.TTL, c.Local = r.int(), r.bool(); c.TTL < 0 || c.TTL == 0 && !c.Local {
+	c.Labels = r.labels()
+	if len(r.b) > 0 {
+		c.TTL = r.int()
+		c.Local = r.bool()
+		if c.TTL < 0 || c.TTL == 0 && !c.Local {
 			r.fail()
 		}
 	}
@@ -305,7 +350,8 @@ func (c *ExpireSessions) encode(b []byte) []byte {
 	b = appendUint(b, c.Term)
 	b = appendUint(b, uint64(len(c.Sessions)))
 	for _, s := range c.Sessions {
-		b = appendTokens(appendUint(b, s.Session), s.Started)
+		b = appendUint(b, s.Session)
+		b = appendTokens(b, s.Started)
 	}
 	return b
 }
@@ -314,7 +360,10 @@ func (c *ExpireSessions) decode(r *reader) {
 	c.Term = r.uint()
 	c.Sessions = make([]Expiry, r.count())
 	for i := range c.Sessions {
-		c.Sessions[i] = Expiry{Session: r.uint(), Started: r.tokens()}
+		c.Sessions[i] = Expiry{
+			Session: r.uint(),
+			Started: r.tokens(),
+		}
 	}
 }
 
@@ -322,7 +371,8 @@ func (c *MarkSilent) encode(b []byte) []byte {
 	b = appendUint(b, c.Term)
 	b = appendUint(b, uint64(len(c.Silences)))
 	for _, s := range c.Silences {
-		b = appendInt(appendUint(b, s.Session), s.For)
+		b = appendUint(b, s.Session)
+		b = appendInt(b, s.For)
 	}
 	return b
 }
@@ -331,17 +381,34 @@ func (c *MarkSilent) decode(r *reader) {
 	c.Term = r.uint()
 	c.Silences = make([]Silence, r.count())
 	for i := range c.Silences {
-		c.Silences[i] = Silence{Session: r.uint(), For: r.int()}
+		c.Silences[i] = Silence{
+			Session: r.uint(),
+			For:     r.int(),
+		}
 	}
 }
 
-func (c *Checksum) encode(b []byte) []byte          { return appendUint(appendUint(b, c.Agreed), c.Hash) }
-func (c *Checksum) decode(r *reader)                { c.Agreed, c.Hash = r.uint(), r.uint() }
+func (c *Checksum) encode(b []byte) []byte {
+	b = appendUint(b, c.Agreed)
+	return appendUint(b, c.Hash)
+}
+
+func (c *Checksum) decode(r *reader) {
+	c.Agreed = r.uint()
+	c.Hash = r.uint()
+}
+
 func (c *RaiseFeatureLevel) encode(b []byte) []byte { return appendUint(b, uint64(c.Level)) }
-func (c *RaiseFeatureLevel) decode(r *reader)       { c.Level = uint32(r.uintMax(1<<32 - 1)) }
-func (c *Lease) encode(b []byte) []byte             { return appendUint(appendUint(b, c.Session), uint64(c.Max)) }
+func (c *RaiseFeatureLevel) decode(r *reader)       { c.Level = r.uint32() }
+
+func (c *Lease) encode(b []byte) []byte {
+	b = appendUint(b, c.Session)
+	return appendUint(b, uint64(c.Max))
+}
+
 func (c *Lease) decode(r *reader) {
-	c.Session, c.Max = r.uint(), uint32(r.uintMax(1<<32-1))
+	c.Session = r.uint()
+	c.Max = r.uint32()
 }
 
 func (c *Finish) encode(b []byte) []byte {
@@ -358,19 +425,22 @@ func (c *Finish) encode(b []byte) []byte {
 			b = o.appendRevoke(b)
 		}
 		if o.Kind == OutcomeSuspend {
-			b = append(appendNumbers(b, o.Await), o.suspensionFlags())
+			b = appendNumbers(b, o.Await)
+			b = append(b, o.suspensionFlags())
 		}
 	}
 	return c.appendMissedSteps(b)
 }
 
 func (c *Finish) decode(r *reader) {
-	c.Outcomes = make([]Outcome, r.uintMax(uint64(len(r.b)/minOutcome)))
+	c.Outcomes = make([]Outcome, r.countOf(minOutcome))
 	for i := range c.Outcomes {
 		o := &c.Outcomes[i]
-		o.ID, o.Token = ID(r.uint()), r.uint()
+		o.ID = ID(r.uint())
+		o.Token = r.uint()
 		kind, usedSteps := r.flagged(byte(outcomeCount - 1))
-		o.Kind, o.UsedSteps = OutcomeKind(kind), usedSteps
+		o.Kind = OutcomeKind(kind)
+		o.UsedSteps = usedSteps
 		o.Session = r.uint()
 		o.Data = r.bytes()
 		if o.Kind != OutcomeComplete {
@@ -380,7 +450,8 @@ func (c *Finish) decode(r *reader) {
 		if o.Kind == OutcomeSuspend {
 			o.Await = r.numbers()
 			flags := r.byteMax(suspendFirst | suspendShielded)
-			o.First, o.Shielded = flags&suspendFirst != 0, flags&suspendShielded != 0
+			o.First = flags&suspendFirst != 0
+			o.Shielded = flags&suspendShielded != 0
 		}
 	}
 	c.readMissedSteps(r)
@@ -402,14 +473,17 @@ func (o *Outcome) suspensionFlags() (flags byte) {
 	return flags
 }
 
-// minOutcome is the smallest encoding of an Outcome.
+// minOutcome is the smallest encoding of an Outcome: one byte each for the ID, token, kind, session
+// and data.
 const minOutcome = 5
 
 func (c *Progress) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Items)))
 	for _, p := range c.Items {
-		b = appendUint(appendUint(b, uint64(p.ID)), p.Token)
-		b = appendBytes(append(b, p.Percent), p.Message)
+		b = appendUint(b, uint64(p.ID))
+		b = appendUint(b, p.Token)
+		b = append(b, p.Percent)
+		b = appendBytes(b, p.Message)
 	}
 	return b
 }
@@ -417,34 +491,52 @@ func (c *Progress) encode(b []byte) []byte {
 func (c *Progress) decode(r *reader) {
 	c.Items = make([]ProgressItem, r.count())
 	for i := range c.Items {
-		c.Items[i] = ProgressItem{ID: ID(r.uint()), Token: r.uint(), Percent: r.byteMax(100), Message: r.string()}
+		c.Items[i] = ProgressItem{
+			ID:      ID(r.uint()),
+			Token:   r.uint(),
+			Percent: r.byteMax(100),
+			Message: r.string(),
+		}
 	}
 }
 
 func (c *Cancel) encode(b []byte) []byte {
-	if b = appendIDs(b, c.IDs); c.Grace != 0 {
+	b = appendIDs(b, c.IDs)
+	if c.Grace != 0 {
 		b = appendInt(b, c.Grace)
 	}
 	return b
 }
 
 func (c *Cancel) decode(r *reader) {
-	if c.IDs = r.ids(); len(r.b) > 0 {
+	c.IDs = r.ids()
+	if len(r.b) > 0 {
 		c.Grace = r.int()
 	}
 }
 
-func (c *Retry) encode(b []byte) []byte  { return appendIDs(b, c.IDs) }
-func (c *Retry) decode(r *reader)        { c.IDs = r.ids() }
-func (c *Delete) encode(b []byte) []byte { return append(appendIDs(b, c.IDs), byte(c.Only)) }
-func (c *Delete) decode(r *reader)       { c.IDs, c.Only = r.ids(), State(r.byteMax(byte(DeadLetter))) }
-func (c *Reset) encode(b []byte) []byte  { return appendIDs(b, c.IDs) }
-func (c *Reset) decode(r *reader)        { c.IDs = r.ids() }
+func (c *Retry) encode(b []byte) []byte { return appendIDs(b, c.IDs) }
+func (c *Retry) decode(r *reader)       { c.IDs = r.ids() }
+
+func (c *Delete) encode(b []byte) []byte {
+	b = appendIDs(b, c.IDs)
+	return append(b, byte(c.Only))
+}
+
+func (c *Delete) decode(r *reader) {
+	c.IDs = r.ids()
+	c.Only = State(r.byteMax(byte(DeadLetter)))
+}
+
+func (c *Reset) encode(b []byte) []byte { return appendIDs(b, c.IDs) }
+func (c *Reset) decode(r *reader)       { c.IDs = r.ids() }
 
 func (c *DeleteFinished) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Refs)))
 	for _, f := range c.Refs {
-		b = appendUint(appendUint(appendUint(b, uint64(f.ID)), uint64(f.Queue)), f.Sequence)
+		b = appendUint(b, uint64(f.ID))
+		b = appendUint(b, uint64(f.Queue))
+		b = appendUint(b, f.Sequence)
 	}
 	return b
 }
@@ -452,66 +544,96 @@ func (c *DeleteFinished) encode(b []byte) []byte {
 func (c *DeleteFinished) decode(r *reader) {
 	c.Refs = make([]FinishedRef, r.count())
 	for i := range c.Refs {
-		c.Refs[i] = FinishedRef{ID: ID(r.uint()), Queue: uint32(r.uintMax(1<<32 - 1)), Sequence: r.uint()}
+		c.Refs[i] = FinishedRef{
+			ID:       ID(r.uint()),
+			Queue:    r.uint32(),
+			Sequence: r.uint(),
+		}
 	}
 }
 
 func (c *Reschedule) encode(b []byte) []byte {
 	b = appendUint(b, uint64(c.ID))
-	b = appendInt(appendInt(b, c.RunAt), c.Delay)
-	return append(appendBool(b, c.KeepTime), c.Priority)
+	b = appendInt(b, c.RunAt)
+	b = appendInt(b, c.Delay)
+	b = appendBool(b, c.KeepTime)
+	return append(b, c.Priority)
 }
 
 func (c *Reschedule) decode(r *reader) {
-	c.ID, c.RunAt, c.Delay, c.KeepTime, c.Priority = ID(r.uint()), r.int(), r.int(), r.bool(), r.byte()
+	c.ID = ID(r.uint())
+	c.RunAt = r.int()
+	c.Delay = r.int()
+	c.KeepTime = r.bool()
+	c.Priority = r.byte()
 	if c.Priority >= priorities && c.Priority != KeepPriority {
 		r.fail()
 	}
 }
 
-func (c *Move) encode(b []byte) []byte { return appendIDs(appendBytes(b, c.Queue), c.IDs) }
-func (c *Move) decode(r *reader)       { c.Queue, c.IDs = r.string(), r.ids() }
+func (c *Move) encode(b []byte) []byte {
+	b = appendBytes(b, c.Queue)
+	return appendIDs(b, c.IDs)
+}
+
+func (c *Move) decode(r *reader) {
+	c.Queue = r.string()
+	c.IDs = r.ids()
+}
 
 func (c *SetQueue) encode(b []byte) []byte {
-	return c.Settings.appendTags(c.Settings.append(appendUint(appendBytes(b, c.Queue), uint64(c.Fields))))
+	b = appendBytes(b, c.Queue)
+	b = appendUint(b, uint64(c.Fields))
+	b = c.Settings.append(b)
+	return c.Settings.appendTags(b)
 }
 
 func (c *SetQueue) decode(r *reader) {
-	c.Queue, c.Fields = r.string(), SettingsField(r.uintMax(1<<32-1))
+	c.Queue = r.string()
+	c.Fields = SettingsField(r.uint32())
 	c.Settings.read(r)
 	r.tail(&c.Settings)
 }
 
-func (c *SetQueueMode) encode(b []byte) []byte { return append(appendBytes(b, c.Queue), byte(c.Mode)) }
-func (c *SetQueueMode) decode(r *reader) {
-	c.Queue, c.Mode = r.string(), QueueMode(r.byteMax(byte(queueModeCount-1)))
+func (c *SetQueueMode) encode(b []byte) []byte {
+	b = appendBytes(b, c.Queue)
+	return append(b, byte(c.Mode))
 }
 
-func (c *PurgeQueue) encode(b []byte) []byte  { return appendBytes(b, c.Queue) }
-func (c *PurgeQueue) decode(r *reader)        { c.Queue = r.string() }
-func (*Tick) encode(b []byte) []byte          { return b }
-func (*Tick) decode(*reader)                  {}
+func (c *SetQueueMode) decode(r *reader) {
+	c.Queue = r.string()
+	c.Mode = QueueMode(r.byteMax(byte(queueModeCount - 1)))
+}
+
+func (c *PurgeQueue) encode(b []byte) []byte { return appendBytes(b, c.Queue) }
+func (c *PurgeQueue) decode(r *reader)       { c.Queue = r.string() }
+
+func (*Tick) encode(b []byte) []byte { return b }
+func (*Tick) decode(*reader)         {}
+
 func (*ResumeCluster) encode(b []byte) []byte { return b }
 func (*ResumeCluster) decode(*reader)         {}
 
 func (c *InstallImage) encode(b []byte) []byte {
-	return c.Adopt.append(appendUint(appendUint(append(b, c.SHA256[:]...), c.Timeline), c.Term))
+	b = append(b, c.SHA256[:]...)
+	b = appendUint(b, c.Timeline)
+	b = appendUint(b, c.Term)
+	return c.Adopt.append(b)
 }
 
 func (c *InstallImage) decode(r *reader) {
-	if len(r.b) < len(c.SHA256) {
-		r.fail()
-		return
-	}
-	r.b = r.b[copy(c.SHA256[:], r.b):]
-	c.Timeline, c.Term = r.uint(), r.uint()
+	r.fill(c.SHA256[:])
+	c.Timeline = r.uint()
+	c.Term = r.uint()
 	c.Adopt.read(r)
 }
 
 func (c *Request) encode(b []byte) []byte {
-	b = AppendCommand(appendBytes(b, c.ID), c.Command)
+	b = appendBytes(b, c.ID)
+	b = AppendCommand(b, c.Command)
 	if c.Owner != "" {
-		b = appendBool(appendOwner(b, c.Owner), c.SkipShared)
+		b = appendOwner(b, c.Owner)
+		b = appendBool(b, c.SkipShared)
 	}
 	return b
 }
@@ -519,17 +641,30 @@ func (c *Request) encode(b []byte) []byte {
 func (c *Request) decode(r *reader) {
 	c.ID = r.string()
 	c.Command = r.command(opRequest)
-	if c.Owner = r.owner(); c.Owner != "" {
+	c.Owner = r.owner()
+	if c.Owner != "" {
 		c.SkipShared = r.bool()
 	}
 }
 
-func (c *ResetQuiet) encode(b []byte) []byte  { return appendInt(appendIDs(b, c.IDs), c.Before) }
-func (c *ResetQuiet) decode(r *reader)        { c.IDs, c.Before = r.ids(), r.int() }
+func (c *ResetQuiet) encode(b []byte) []byte {
+	b = appendIDs(b, c.IDs)
+	return appendInt(b, c.Before)
+}
+
+func (c *ResetQuiet) decode(r *reader) {
+	c.IDs = r.ids()
+	c.Before = r.int()
+}
+
 func (c *DeleteQueue) encode(b []byte) []byte { return appendBytes(b, c.Queue) }
 func (c *DeleteQueue) decode(r *reader)       { c.Queue = r.string() }
 
-func (c *Replace) encode(b []byte) []byte { return c.Task.append(appendUint(b, uint64(c.ID))) }
+func (c *Replace) encode(b []byte) []byte {
+	b = appendUint(b, uint64(c.ID))
+	return c.Task.append(b)
+}
+
 func (c *Replace) decode(r *reader) {
 	c.ID = ID(r.uint())
 	c.Task.read(r)

@@ -8,15 +8,17 @@ type Header struct {
 	Seed uint64 // for jitter
 	Node uint64 // the proposer's random incarnation
 	Seq  uint64 // the proposer's entry counter; Node and Seq identify the entry
-	// Timeline is the proposer's timeline, or AnyTimeline. A state in a later timeline refuses the entry with ErrRestored.
+	// Timeline is the proposer's timeline, or AnyTimeline. A state in a later timeline refuses the
+	// entry with ErrRestored.
 	Timeline uint64
-	// Jump is the time to which the proposer's clock last jumped forward, or 0. Every entry repeats it, because any entry may be lost.
-	// It requires LevelJumps.
+	// Jump is the time to which the proposer's clock last jumped forward, or 0. Every entry repeats
+	// it, because any entry may be lost. It requires LevelJumps.
 	Jump Time
 }
 
-// Versions of the entry encoding. The second is used only after a restore. A restore raises the feature level to at least LevelFeatures, so
-// every member that encounters that version can read it.
+// Versions of the entry encoding. The second is used only after a restore. A restore raises the
+// feature level to at least LevelFeatures, so every member that encounters that version can read
+// it.
 const (
 	entryVersion = 1
 	// timelineVersion appends a nonzero timeline to the header.
@@ -33,7 +35,8 @@ func (h Header) version() byte {
 	return entryVersion | flag
 }
 
-// commandOverhead is the size of the opcode and length that precede a command's body. Together they are the command's frame.
+// commandOverhead is the size of the opcode and length that precede a command's body. Together they
+// are the command's frame.
 const commandOverhead = 1 + 4
 
 // AppendHeader begins an entry at the end of b.
@@ -59,13 +62,24 @@ func AppendCommand(b []byte, c Command) []byte {
 		tail = t.appendTags(nil)
 	}
 	if len(tail) == 0 {
-		return endFrame(c.encode(beginFrame(b, c.opcode())), len(b))
+		return appendFrame(b, c)
 	}
-	outer := beginFrame(b, opTail)
-	inner := endFrame(c.encode(beginFrame(outer, c.opcode())), len(outer))
-	return endFrame(append(inner, tail...), len(b))
+	start := len(b)
+	b = beginFrame(b, opTail)
+	b = appendFrame(b, c)
+	b = append(b, tail...)
+	return endFrame(b, start)
 }
 
+// appendFrame encodes a command without its tail.
+func appendFrame(b []byte, c Command) []byte {
+	start := len(b)
+	b = beginFrame(b, c.opcode())
+	b = c.encode(b)
+	return endFrame(b, start)
+}
+
+// beginFrame appends an opcode, and room for the length that endFrame sets.
 func beginFrame(b []byte, op opcode) []byte { return append(b, byte(op), 0, 0, 0, 0) }
 
 // endFrame sets the length of the frame that starts at the given offset and ends with b.
@@ -84,7 +98,12 @@ func ReadHeader(entry []byte) (Header, error) {
 func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 	r := reader{b: entry}
 	version := r.byte()
-	h = Header{Time: Time(r.fixed64()), Seed: r.fixed64(), Node: r.fixed64(), Seq: r.fixed64()}
+	h = Header{
+		Time: Time(r.fixed64()),
+		Seed: r.fixed64(),
+		Node: r.fixed64(),
+		Seq:  r.fixed64(),
+	}
 	if version&^jumpFlag == timelineVersion {
 		h.Timeline = r.fixed64()
 	}
@@ -100,8 +119,8 @@ func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 // ReadEntry reads a whole entry. The commands alias its bytes.
 func ReadEntry(entry []byte) (Header, []Command, error) { return readEntry(entry, nil) }
 
-// Enqueued returns the number of tasks in an entry's Enqueue and EnqueueGraph commands, including any that Apply will refuse. It does not
-// count schedule ticks or batch callbacks.
+// Enqueued returns the number of tasks in an entry's Enqueue and EnqueueGraph commands, including
+// any that Apply will refuse. It does not count schedule ticks or batch callbacks.
 func Enqueued(entry []byte) (n int) {
 	_, commands, err := ReadEntry(entry)
 	if err != nil {
@@ -113,8 +132,8 @@ func Enqueued(entry []byte) (n int) {
 	return n
 }
 
-// readEntry is like ReadEntry, but allocates the tasks of Enqueue commands from spare, unless spare is nil. Those tasks are valid until
-// spare is reused.
+// readEntry is like ReadEntry, but allocates the tasks of Enqueue commands from spare, unless spare
+// is nil. Those tasks are valid until spare is reused.
 func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 	h, b, err := splitHeader(entry)
 	if err != nil {
@@ -126,12 +145,14 @@ func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 		if err != nil {
 			return Header{}, nil, err
 		}
-		cs, b = append(cs, c), rest
+		cs = append(cs, c)
+		b = rest
 	}
 	return h, cs, nil
 }
 
-// CheckCommands verifies that encoded commands can be decoded. Once committed, an undecodable command would stop every member permanently.
+// CheckCommands verifies that encoded commands can be decoded. Once committed, an undecodable
+// command would stop every member permanently.
 func CheckCommands(encoded []byte) error {
 	for len(encoded) > 0 {
 		_, rest, err := readCommand(encoded, nil, 0)
@@ -143,8 +164,8 @@ func CheckCommands(encoded []byte) error {
 	return nil
 }
 
-// readCommand decodes the first command in b, and returns it with the remaining bytes. carrier is the opcode of the enclosing command, or
-// 0.
+// readCommand decodes the first command in b, and returns it with the remaining bytes. carrier is
+// the opcode of the enclosing command, or 0.
 func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, error) {
 	e, rest := splitCommand(b)
 	c := newCommand(e.op)
@@ -162,21 +183,26 @@ type encodedCommand struct {
 
 // splitCommand returns the first command in b, and the remaining bytes.
 func splitCommand(b []byte) (e encodedCommand, rest []byte) {
-	if e.op, e.body, rest = splitFrame(b); e.op != opTail {
+	e.op, e.body, rest = splitFrame(b)
+	if e.op != opTail {
 		return e, rest
 	}
-	if e.op, e.body, e.tail = splitFrame(e.body); len(e.tail) == 0 {
+	e.op, e.body, e.tail = splitFrame(e.body)
+	if len(e.tail) == 0 {
 		return encodedCommand{}, nil
 	}
 	return e, rest
 }
 
-// splitFrame returns the first frame in b, and the remaining bytes. op is 0 if b does not hold a whole frame.
+// splitFrame returns the first frame in b, and the remaining bytes. op is 0 if b does not hold a
+// whole frame.
 func splitFrame(b []byte) (op opcode, body, rest []byte) {
 	if len(b) < commandOverhead {
 		return 0, nil, nil
 	}
-	op, n, b := opcode(b[0]), uint64(binary.BigEndian.Uint32(b[1:])), b[commandOverhead:]
+	op = opcode(b[0])
+	n := uint64(binary.BigEndian.Uint32(b[1:]))
+	b = b[commandOverhead:]
 	if n > uint64(len(b)) {
 		return 0, nil, nil
 	}
@@ -186,7 +212,8 @@ func splitFrame(b []byte) (op opcode, body, rest []byte) {
 // decode reads the body and the tail into c.
 func (e *encodedCommand) decode(c Command, r *reader) error {
 	r.b = e.body
-	if c.decode(r); r.done() != nil || len(e.tail) == 0 {
+	c.decode(r)
+	if r.done() != nil || len(e.tail) == 0 {
 		return r.done()
 	}
 	t, ok := c.(tailed)
@@ -198,7 +225,8 @@ func (e *encodedCommand) decode(c Command, r *reader) error {
 	return r.done()
 }
 
-// command decodes the command that is nested in a wrapper with opcode kind. Each kind of wrapper may occur only once in a nesting.
+// command decodes the command that is nested in a wrapper with opcode kind. Each kind of wrapper
+// may occur only once in a nesting.
 func (r *reader) command(kind opcode) Command {
 	if e, _ := splitCommand(r.b); e.op == kind || e.op == r.carrier {
 		r.fail()
@@ -216,7 +244,8 @@ func (r *reader) command(kind opcode) Command {
 // maxSpareTasks limits the tasks whose memory is kept for the next entry.
 const maxSpareTasks = 4096
 
-// spareTasks is reusable memory for the tasks of Enqueue commands. Reuse is safe because no NewTask is retained after its entry is applied.
+// spareTasks is reusable memory for the tasks of Enqueue commands. Reuse is safe because no NewTask
+// is retained after its entry is applied.
 type spareTasks struct {
 	all  []NewTask
 	used int
@@ -228,7 +257,10 @@ func (s *spareTasks) take(n int) []NewTask {
 		return make([]NewTask, n)
 	}
 	if s.used+n > len(s.all) {
-		s.all, s.used = make([]NewTask, min(max(n, 2*len(s.all)), maxSpareTasks)), 0 // tasks in use keep the old array
+		// The tasks in use keep the old array.
+		size := min(max(n, 2*len(s.all)), maxSpareTasks)
+		s.all = make([]NewTask, size)
+		s.used = 0
 	}
 	tasks := s.all[s.used : s.used+n : s.used+n]
 	s.used += n

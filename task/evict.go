@@ -119,10 +119,14 @@ type EvictFinished struct {
 }
 
 func (c *EvictFinished) encode(b []byte) []byte {
-	return appendUint(appendUint(b, c.KeepBytes), c.MaxRequestBytes)
+	b = appendUint(b, c.KeepBytes)
+	return appendUint(b, c.MaxRequestBytes)
 }
 
-func (c *EvictFinished) decode(r *reader) { c.KeepBytes, c.MaxRequestBytes = r.uint(), r.uint() }
+func (c *EvictFinished) decode(r *reader) {
+	c.KeepBytes = r.uint()
+	c.MaxRequestBytes = r.uint()
+}
 
 func (*EvictFinished) opcode() opcode    { return opEvictFinished }
 func (*EvictFinished) level() uint32     { return LevelEviction }

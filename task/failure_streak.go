@@ -115,12 +115,19 @@ func (f *failureStreak) appendTag(b []byte) []byte {
 	if f.number == 0 && f.failures == 0 {
 		return b
 	}
-	b = appendUint(appendUint(append(b, tagFailureStreak), f.number), f.failures)
-	return appendUint(appendInt(b, f.since), uint64(f.last))
+	b = append(b, tagFailureStreak)
+	b = appendUint(b, f.number)
+	b = appendUint(b, f.failures)
+	b = appendInt(b, f.since)
+	return appendUint(b, uint64(f.last))
 }
 
 func (f *failureStreak) read(r *reader) {
-	if f.number, f.failures, f.since, f.last = r.uint(), r.uint(), r.int(), ID(r.uint()); f.number == 0 && f.failures == 0 {
+	f.number = r.uint()
+	f.failures = r.uint()
+	f.since = r.int()
+	f.last = ID(r.uint())
+	if f.number == 0 && f.failures == 0 {
 		r.fail()
 	}
 }

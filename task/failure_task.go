@@ -32,10 +32,16 @@ type FailedTask struct {
 // Size returns the bytes of the handler's variable fields.
 func (h FailureHandler) Size() int { return len(h.Kind) + len(h.Queue) }
 
-func (h FailureHandler) append(b []byte) []byte { return appendBytes(appendBytes(b, h.Kind), h.Queue) }
+func (h FailureHandler) append(b []byte) []byte {
+	b = appendBytes(b, h.Kind)
+	return appendBytes(b, h.Queue)
+}
 
 func (r *reader) failureHandler() FailureHandler {
-	h := FailureHandler{Kind: r.string(), Queue: r.string()}
+	h := FailureHandler{
+		Kind:  r.string(),
+		Queue: r.string(),
+	}
 	if h.Kind == "" {
 		r.fail()
 	}
@@ -51,13 +57,21 @@ func (f *FailedTask) Size() int {
 }
 
 func (f *FailedTask) append(b []byte) []byte {
-	b = appendBytes(appendBytes(appendUint(b, uint64(f.ID)), f.Kind), f.Queue)
-	return appendBytes(appendBytes(append(b, byte(f.Reason)), f.Error), f.WaitingForQueue)
+	b = appendUint(b, uint64(f.ID))
+	b = appendBytes(b, f.Kind)
+	b = appendBytes(b, f.Queue)
+	b = append(b, byte(f.Reason))
+	b = appendBytes(b, f.Error)
+	return appendBytes(b, f.WaitingForQueue)
 }
 
 func (r *reader) failedTask() *FailedTask {
 	return &FailedTask{
-		ID: ID(r.uint()), Kind: r.string(), Queue: r.string(), Reason: Reason(r.byteMax(byte(ReasonDependency))), Error: r.string(),
+		ID:              ID(r.uint()),
+		Kind:            r.string(),
+		Queue:           r.string(),
+		Reason:          Reason(r.byteMax(byte(ReasonDependency))),
+		Error:           r.string(),
 		WaitingForQueue: r.string(),
 	}
 }

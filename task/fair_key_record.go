@@ -1,6 +1,7 @@
 package task
 
-// activeFairKey is the version of a fair key's record that includes its reading. Only an active key has one; see fair_time.go.
+// activeFairKey is the version of a fair key's record that includes its reading. Only an active key
+// has one; see fair_time.go.
 const activeFairKey = 2
 
 func (t *fairKey) append(b []byte) []byte {
@@ -27,10 +28,10 @@ func (t *fairKey) append(b []byte) []byte {
 func (m *Machine) readFairKey(b []byte) error {
 	r := reader{b: b}
 	version := r.byteMax(activeFairKey)
-	number := r.uintMax(1<<32 - 1)
+	number := r.uint32()
 	key := r.string()
 	turn := r.int()
-	used := uint16(r.uintMax(1<<16 - 1))
+	used := r.uint16()
 	limit := bucket(r.int())
 	var at reading
 	if version == activeFairKey {
@@ -40,7 +41,10 @@ func (m *Machine) readFairKey(b []byte) error {
 	if len(r.b) > 0 && key != "" {
 		own = r.keyLimits()
 	}
-	if r.done() != nil || version < recordVersion || number == 0 || number >= uint64(len(m.queues)) {
+	if r.done() != nil || version < recordVersion {
+		return errCorrupt
+	}
+	if number == 0 || number >= uint32(len(m.queues)) {
 		return errCorrupt
 	}
 

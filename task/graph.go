@@ -19,7 +19,8 @@ type EnqueueGraph struct {
 type CancelWorkflow struct{ ID ID }
 
 func (c *EnqueueGraph) encode(b []byte) []byte {
-	b = appendUint(appendBytes(b, c.Name), uint64(len(c.Tasks)))
+	b = appendBytes(b, c.Name)
+	b = appendUint(b, uint64(len(c.Tasks)))
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
 	}

@@ -71,7 +71,9 @@ func hashSessions(m *Machine) (sum uint64) {
 
 func hashProducers(m *Machine) (sum uint64) {
 	for _, id := range slices.Sorted(maps.Keys(m.producers)) {
-		m.scratch = appendOwner(appendUint(m.scratch[:0], m.producers[id].floor), m.producers[id].owner)
+		p := m.producers[id]
+		m.scratch = appendUint(m.scratch[:0], p.floor)
+		m.scratch = appendOwner(m.scratch, p.owner)
 		sum += hashOf(id, m.scratch)
 	}
 	return sum

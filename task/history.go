@@ -270,7 +270,8 @@ func (h *history) erase(sequence uint64) bool {
 func (h *history) appendErased(b []byte) []byte {
 	b = appendUint(b, uint64(len(h.erased)))
 	for _, e := range h.erased {
-		b = appendUint(appendUint(b, e.first), e.next-e.first)
+		b = appendUint(b, e.first)
+		b = appendUint(b, e.next-e.first)
 	}
 	return b
 }
@@ -279,8 +280,10 @@ func (h *history) readErased(r *reader) {
 	h.erased = make([]sequenceRange, r.uintMax(maxErased))
 	for i := range h.erased {
 		first := r.uint()
-		e := sequenceRange{first, first + r.uint()}
-		if h.erased[i] = e; e.first >= e.next || e.next > h.next {
+		length := r.uint()
+		e := sequenceRange{first: first, next: first + length}
+		h.erased[i] = e
+		if e.first >= e.next || e.next > h.next {
 			r.fail()
 		}
 	}

@@ -1,31 +1,56 @@
 package task
 
-// This file encodes holds and key limits, in the log and in the state file.
+// This file encodes holds and key limits, in the log and in the state file. Each decoder reads the
+// fields in the order in which the encoder above it writes them. Released encodings never change;
+// tail.go says where new fields go.
 
-func (t HoldTarget) append(b []byte) []byte { return appendBytes(append(b, byte(t.Scope)), t.Name) }
+func (t HoldTarget) append(b []byte) []byte {
+	b = append(b, byte(t.Scope))
+	return appendBytes(b, t.Name)
+}
 
 func (r *reader) holdTarget() HoldTarget {
-	t := HoldTarget{HoldScope(r.byteMax(byte(HoldQueue))), r.string()}
-	if t.Scope == 0 || t.Scope == HoldQueue && t.Name != "" {
+	target := HoldTarget{
+		Scope: HoldScope(r.byteMax(byte(HoldQueue))),
+		Name:  r.string(),
+	}
+	strayName := target.Scope == HoldQueue && target.Name != ""
+	if target.Scope == 0 || strayName {
 		r.fail()
 	}
-	return t
+	return target
 }
 
 func (c *HoldTasks) encode(b []byte) []byte {
-	return appendBytes(appendBytes(appendInt(c.Target.append(appendBytes(b, c.Queue)), c.For), c.Reason), c.SetBy)
+	b = appendBytes(b, c.Queue)
+	b = c.Target.append(b)
+	b = appendInt(b, c.For)
+	b = appendBytes(b, c.Reason)
+	return appendBytes(b, c.SetBy)
 }
 
 func (c *HoldTasks) decode(r *reader) {
-	c.Queue, c.Target, c.For, c.Reason, c.SetBy = r.string(), r.holdTarget(), r.int(), r.string(), r.string()
+	c.Queue = r.string()
+	c.Target = r.holdTarget()
+	c.For = r.int()
+	c.Reason = r.string()
+	c.SetBy = r.string()
 }
 
-func (c *LiftHold) encode(b []byte) []byte { return c.Target.append(appendBytes(b, c.Queue)) }
-func (c *LiftHold) decode(r *reader)       { c.Queue, c.Target = r.string(), r.holdTarget() }
+func (c *LiftHold) encode(b []byte) []byte {
+	b = appendBytes(b, c.Queue)
+	return c.Target.append(b)
+}
+
+func (c *LiftHold) decode(r *reader) {
+	c.Queue = r.string()
+	c.Target = r.holdTarget()
+}
 
 // appendRevoke encodes an outcome's Revoke, followed by its Hold if it has one.
 func (o *Outcome) appendRevoke(b []byte) []byte {
-	if b = appendFlagged(b, byte(o.Revoke), o.Hold != nil); o.Hold != nil {
+	b = appendFlagged(b, byte(o.Revoke), o.Hold != nil)
+	if o.Hold != nil {
 		b = appendBytes(b, o.Hold.Reason)
 	}
 	return b
@@ -33,21 +58,32 @@ func (o *Outcome) appendRevoke(b []byte) []byte {
 
 func (o *Outcome) readRevoke(r *reader) {
 	revoke, holds := r.flagged(byte(revokeCount - 1))
-	if o.Revoke = RevokeReason(revoke); holds {
+	o.Revoke = RevokeReason(revoke)
+	if holds {
 		o.Hold = &KeyHold{Reason: r.string()}
 	}
 }
 
-func (l KeyLimits) append(b []byte) []byte { return l.Rate.append(appendUint(b, uint64(l.MaxRunning))) }
+func (l KeyLimits) append(b []byte) []byte {
+	b = appendUint(b, uint64(l.MaxRunning))
+	return l.Rate.append(b)
+}
 
 func (r *reader) keyLimits() KeyLimits {
-	return KeyLimits{MaxRunning: uint32(r.uintMax(1<<32 - 1)), Rate: r.rate()}
+	return KeyLimits{
+		MaxRunning: r.uint32(),
+		Rate:       r.rate(),
+	}
 }
 
 func (c *SetKeyLimits) encode(b []byte) []byte {
-	b = appendUint(appendBytes(b, c.Queue), uint64(len(c.Keys)))
+	b = appendBytes(b, c.Queue)
+	b = appendUint(b, uint64(len(c.Keys)))
 	for _, k := range c.Keys {
-		b = k.Limits.append(appendBool(appendBool(appendBytes(b, k.Key), k.SetMaxRunning), k.SetRate))
+		b = appendBytes(b, k.Key)
+		b = appendBool(b, k.SetMaxRunning)
+		b = appendBool(b, k.SetRate)
+		b = k.Limits.append(b)
 	}
 	return b
 }
@@ -55,15 +91,29 @@ func (c *SetKeyLimits) encode(b []byte) []byte {
 func (c *SetKeyLimits) decode(r *reader) {
 	c.Queue = r.string()
 	for n := r.count(); n > 0 && !r.bad; n-- {
-		c.Keys = append(c.Keys, KeyChange{Key: r.string(), SetMaxRunning: r.bool(), SetRate: r.bool(), Limits: r.keyLimits()})
+		c.Keys = append(c.Keys, KeyChange{
+			Key:           r.string(),
+			SetMaxRunning: r.bool(),
+			SetRate:       r.bool(),
+			Limits:        r.keyLimits(),
+		})
 	}
 }
 
+// append encodes the record of a hold, which holdTable.load reads.
 func (h *hold) append(b []byte) []byte {
-	b = appendInt(h.Target.append(appendUint(append(b, recordVersion), uint64(h.queue))), h.Until)
-	return appendUint(appendInt(appendBytes(appendBytes(b, h.Reason), h.SetBy), h.SetAt), uint64(h.Task))
+	b = append(b, recordVersion)
+	b = appendUint(b, uint64(h.queue))
+	b = h.Target.append(b)
+	b = appendInt(b, h.Until)
+	b = appendBytes(b, h.Reason)
+	b = appendBytes(b, h.SetBy)
+	b = appendInt(b, h.SetAt)
+	return appendUint(b, uint64(h.Task))
 }
 
+// hashNow returns the hold's part of the state hash. The kind, in the top byte of the seed, keeps
+// it apart from other kinds of record with the same bytes.
 func (h *hold) hashNow(m *Machine) uint64 {
 	m.scratch = h.append(m.scratch[:0])
 	return hashOf(uint64(KindHold)<<56, m.scratch)
@@ -77,17 +127,38 @@ func (t *holdTable) appendRecord(b []byte, key uniqueKey) []byte {
 	return nil
 }
 
-// load reads a hold from the state file.
+// load reads a hold from the state file and puts it in force. Its queue must be loaded already.
 func (t *holdTable) load(m *Machine, key, value []byte) error {
 	r := reader{b: value}
-	version, number := r.byte(), r.uintMax(1<<32-1)
-	h := ActiveHold{Target: r.holdTarget(), Until: r.int(), Reason: r.string(), SetBy: r.string(), SetAt: r.int(), Task: ID(r.uint())}
-	if r.done() != nil || version != recordVersion || number == 0 || number >= uint64(len(m.queues)) || m.queues[number] == m.tombstone {
+	version := r.byte()
+	queueNumber := r.uint32()
+	active := ActiveHold{
+		Target: r.holdTarget(),
+		Until:  r.int(),
+		Reason: r.string(),
+		SetBy:  r.string(),
+		SetAt:  r.int(),
+		Task:   ID(r.uint()),
+	}
+	if r.done() != nil || version != recordVersion {
 		return errCorrupt
 	}
-	if stored := h.Target.storedKey(uint32(number)); string(stored[:]) != string(key) {
+
+	// The queue must exist, because deleting a queue ends its holds.
+	if queueNumber == 0 || queueNumber >= uint32(len(m.queues)) {
 		return errCorrupt
 	}
-	t.place(m, m.queues[number], h)
+	queue := m.queues[queueNumber]
+	if queue == m.tombstone {
+		return errCorrupt
+	}
+
+	// A record under any other key would not be deleted when the hold ends.
+	wantKey := active.Target.storedKey(queueNumber)
+	if string(key) != string(wantKey[:]) {
+		return errCorrupt
+	}
+
+	t.place(m, queue, active)
 	return nil
 }

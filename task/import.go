@@ -301,7 +301,9 @@ func (c *ImportTasks) readTag(tag byte, r *reader) {
 }
 
 func (c *ImportTasks) encode(b []byte) []byte {
-	b = appendUint(appendUint(appendBool(b, c.Replace), uint64(c.Next)), c.Imports)
+	b = appendBool(b, c.Replace)
+	b = appendUint(b, uint64(c.Next))
+	b = appendUint(b, c.Imports)
 	b = appendUint(b, uint64(len(c.Tasks)))
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
@@ -310,19 +312,29 @@ func (c *ImportTasks) encode(b []byte) []byte {
 }
 
 func (c *ImportTasks) decode(r *reader) {
-	c.Replace, c.Next, c.Imports = r.bool(), ID(r.uint()), r.uint()
-	c.Tasks = make([]ImportedTask, r.uintMax(uint64(len(r.b)/minImport)))
+	c.Replace = r.bool()
+	c.Next = ID(r.uint())
+	c.Imports = r.uint()
+	c.Tasks = make([]ImportedTask, r.countOf(minImport))
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
 }
 
 func (t *ImportedTask) append(b []byte) []byte {
-	b = t.NewTask.append(appendUint(b, uint64(t.ID)))
-	b = append(b, byte(t.State), byte(t.Reason), byte(t.Found), t.Deaths)
-	b = appendInt(appendInt(appendInt(b, t.EnqueuedAt), t.ExpiresAt), t.DiedAt)
-	b = appendUint(appendUint(b, uint64(t.Attempt)), uint64(t.Failures))
-	return appendBytes(appendErrors(b, t.Errors), t.Origin)
+	b = appendUint(b, uint64(t.ID))
+	b = t.NewTask.append(b)
+	b = append(b, byte(t.State))
+	b = append(b, byte(t.Reason))
+	b = append(b, byte(t.Found))
+	b = append(b, t.Deaths)
+	b = appendInt(b, t.EnqueuedAt)
+	b = appendInt(b, t.ExpiresAt)
+	b = appendInt(b, t.DiedAt)
+	b = appendUint(b, uint64(t.Attempt))
+	b = appendUint(b, uint64(t.Failures))
+	b = appendErrors(b, t.Errors)
+	return appendBytes(b, t.Origin)
 }
 
 func (t *ImportedTask) read(r *reader) {
@@ -330,14 +342,21 @@ func (t *ImportedTask) read(r *reader) {
 	t.NewTask.read(r)
 	t.State = State(r.byteMax(byte(stateCount - 1)))
 	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
-	t.Found, t.Deaths = State(r.byteMax(byte(stateCount-1))), r.byte()
-	t.EnqueuedAt, t.ExpiresAt, t.DiedAt = r.int(), r.int(), r.int()
-	t.Attempt, t.Failures = uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1))
+	t.Found = State(r.byteMax(byte(stateCount - 1)))
+	t.Deaths = r.byte()
+	t.EnqueuedAt = r.int()
+	t.ExpiresAt = r.int()
+	t.DiedAt = r.int()
+	t.Attempt = r.uint16()
+	t.Failures = r.uint16()
 	t.Errors = r.errors()
 	t.Origin = r.string()
 }
 
-func (i *imports) append(b []byte) []byte { return appendUint(append(b, recordVersion), i.count) }
+func (i *imports) append(b []byte) []byte {
+	b = append(b, recordVersion)
+	return appendUint(b, i.count)
+}
 
 func (i *imports) read(b []byte) error {
 	r := reader{b: b}

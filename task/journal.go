@@ -177,7 +177,9 @@ const (
 // newEntry encodes a pending entry without a value.
 func newEntry(kind EntryKind, name string, number uint32, started Time, ref uint64) entry {
 	e := append(make(entry, entryHeader, entryHeader+len(name)), name...)
-	e[entryKind], e[entryState], e[entryNameLen] = byte(kind), byte(EntryPending), byte(len(name)-1)
+	e[entryKind] = byte(kind)
+	e[entryState] = byte(EntryPending)
+	e[entryNameLen] = byte(len(name) - 1)
 	binary.LittleEndian.PutUint32(e[entryNumber:], number)
 	binary.LittleEndian.PutUint64(e[entryStarted:], uint64(started))
 	e.setRef(ref)
@@ -234,11 +236,13 @@ func (e entry) extension() []byte {
 // extended returns a copy of e up to its name, followed by the extension unless that is empty.
 func (e entry) extended(extension []byte) entry {
 	out := append(make(entry, 0, e.nameEnd()+extensionSize(len(extension))), e[:e.nameEnd()]...)
-	if out[entryFlags] &^= entryExtended; len(extension) == 0 {
+	out[entryFlags] &^= entryExtended
+	if len(extension) == 0 {
 		return out
 	}
 	out[entryFlags] |= entryExtended
-	return append(binary.LittleEndian.AppendUint32(out, uint32(len(extension))), extension...)
+	out = binary.LittleEndian.AppendUint32(out, uint32(len(extension)))
+	return append(out, extension...)
 }
 
 // encodeSaveNumber returns the extension of a checkpoint that has a save number.
@@ -325,7 +329,8 @@ func (e entry) holds(value []byte) bool {
 // entryOmitted, or 0 for an inline value.
 func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
 	out := append(entry(nil), e[:e.valueStart()]...)
-	out[entryState], out[entryFlags] = byte(state), storage|e[entryFlags]&entryExtended
+	out[entryState] = byte(state)
+	out[entryFlags] = storage | e[entryFlags]&entryExtended
 	binary.LittleEndian.PutUint64(out[entryEnded:], uint64(ended))
 	out.setLen(len(value))
 	binary.LittleEndian.PutUint32(out[entrySum:], crc32.Checksum(value, castagnoli))
@@ -374,7 +379,8 @@ func (m *Machine) openJournal(r *record) journal {
 // existing arena item.
 func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journal {
 	old := m.coldBytes(r)
-	at, size := len(old)-len(j)+offset, len(old)+len(with)-n
+	at := len(old) - len(j) + offset
+	size := len(old) + len(with) - n
 	var frame [binary.MaxVarintLen64]byte
 	prefix := binary.PutUvarint(frame[:], uint64(len(old)))
 	if binary.PutUvarint(frame[:], uint64(size)) == prefix && classSize(classOf(prefix+size)) == m.arena.size(r.cold) {
@@ -385,7 +391,11 @@ func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journ
 		}
 		copy(item[prefix+at:], with)
 	} else {
-		m.setColdBytes(r, append(append(append(make([]byte, 0, size), old[:at]...), with...), old[at+n:]...))
+		spliced := make([]byte, 0, size)
+		spliced = append(spliced, old[:at]...)
+		spliced = append(spliced, with...)
+		spliced = append(spliced, old[at+n:]...)
+		m.setColdBytes(r, spliced)
 	}
 	m.dirty.bytes += max(len(with)-n, 0)
 	return m.coldBytes(r)[len(old)-len(j):]

@@ -23,11 +23,17 @@ func (c Cancellation) valid() bool {
 }
 
 func (c Cancellation) append(b []byte) []byte {
-	return appendUint(appendInt(append(b, byte(c.Reason)), c.At), uint64(c.Delivered))
+	b = append(b, byte(c.Reason))
+	b = appendInt(b, c.At)
+	return appendUint(b, uint64(c.Delivered))
 }
 
 func (r *reader) cancellation() Cancellation {
-	return Cancellation{Reason: Reason(r.byteMax(byte(reasonCount - 1))), At: r.int(), Delivered: r.number()}
+	return Cancellation{
+		Reason:    Reason(r.byteMax(byte(reasonCount - 1))),
+		At:        r.int(),
+		Delivered: r.uint32(),
+	}
 }
 
 func (j journal) deliveryPoint() uint32 { return min(j.get(journalLast), math.MaxUint32-1) + 1 }

@@ -1,9 +1,6 @@
 package task
 
-import (
-	"math"
-	"slices"
-)
+import "slices"
 
 // WriteJournal changes the journals of running tasks. Items[i] = {ID, Code, State}, and Written[i] is the entry as it is after the write.
 // Code Existing means that the entry was already there. Every write is idempotent.
@@ -183,10 +180,17 @@ func (c *WriteJournal) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		b = append(appendUint(appendUint(b, uint64(w.ID)), w.Token), byte(w.Kind))
-		b = appendBool(appendBytes(appendBytes(b, w.Name), w.Value), w.Failed)
-		b = appendUint(appendInt(b, w.Duration), w.Revision)
-		b = appendBool(appendNumbers(appendNumbers(b, w.Forget), w.Cancel), w.Child != nil)
+		b = appendUint(b, uint64(w.ID))
+		b = appendUint(b, w.Token)
+		b = append(b, byte(w.Kind))
+		b = appendBytes(b, w.Name)
+		b = appendBytes(b, w.Value)
+		b = appendBool(b, w.Failed)
+		b = appendInt(b, w.Duration)
+		b = appendUint(b, w.Revision)
+		b = appendNumbers(b, w.Forget)
+		b = appendNumbers(b, w.Cancel)
+		b = appendBool(b, w.Child != nil)
 		if w.Child != nil {
 			b = w.Child.append(b)
 		}
@@ -196,9 +200,23 @@ func (c *WriteJournal) encode(b []byte) []byte {
 	}
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
-		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
-		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0, w.PlainSleep, w.SaveNumber != 0)
+		b = appendBytes(b, w.Detail)
+		b = append(b, byte(w.Reopen))
+		b = appendNumbers(b, w.Confirm)
+		b = appendNumbers(b, w.Candidates)
+		b = appendBytes(b, w.ForgetPrefix)
+		b = appendBytes(b, w.Mailbox)
+		b = appendInt(b, w.Until)
+		b = appendFlags(b,
+			w.ConfirmsFailures,
+			w.Keep,
+			w.Interrupt,
+			w.Run,
+			w.Stopped,
+			w.Attempt != 0,
+			w.PlainSleep,
+			w.SaveNumber != 0,
+		)
 		if w.Attempt != 0 {
 			b = appendUint(b, uint64(w.Attempt))
 		}
@@ -229,13 +247,19 @@ func (r *reader) flags(flags ...*bool) {
 const minJournalWrite = 11
 
 func (c *WriteJournal) decode(r *reader) {
-	c.Writes = make([]JournalWrite, r.uintMax(uint64(len(r.b)/minJournalWrite)))
+	c.Writes = make([]JournalWrite, r.countOf(minJournalWrite))
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		w.ID, w.Token, w.Kind = ID(r.uint()), r.uint(), EntryKind(r.byteMax(byte(entryKindCount-1)))
-		w.Name, w.Value, w.Failed = r.string(), r.bytes(), r.bool()
-		w.Duration, w.Revision = r.int(), r.uint()
-		w.Forget, w.Cancel = r.numbers(), r.numbers()
+		w.ID = ID(r.uint())
+		w.Token = r.uint()
+		w.Kind = EntryKind(r.byteMax(byte(entryKindCount - 1)))
+		w.Name = r.string()
+		w.Value = r.bytes()
+		w.Failed = r.bool()
+		w.Duration = r.int()
+		w.Revision = r.uint()
+		w.Forget = r.numbers()
+		w.Cancel = r.numbers()
 		if r.bool() {
 			w.Child = new(NewTask)
 			w.Child.read(r)
@@ -246,12 +270,26 @@ func (c *WriteJournal) decode(r *reader) {
 	}
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenAlways))), r.numbers(), r.numbers()
-		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
+		w.Detail = r.bytes()
+		w.Reopen = Reopen(r.byteMax(byte(ReopenAlways)))
+		w.Confirm = r.numbers()
+		w.Candidates = r.numbers()
+		w.ForgetPrefix = r.string()
+		w.Mailbox = r.string()
+		w.Until = r.int()
 		var hasAttempt, hasSaveNumber bool
-		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt, &w.PlainSleep, &hasSaveNumber)
+		r.flags(
+			&w.ConfirmsFailures,
+			&w.Keep,
+			&w.Interrupt,
+			&w.Run,
+			&w.Stopped,
+			&hasAttempt,
+			&w.PlainSleep,
+			&hasSaveNumber,
+		)
 		if hasAttempt {
-			w.Attempt = r.number()
+			w.Attempt = r.uint32()
 		}
 		if hasSaveNumber {
 			w.SaveNumber = r.uint()
@@ -265,7 +303,8 @@ const tagDelayRequested = 1
 func (c *WriteJournal) appendTags(b []byte) []byte {
 	for i := range c.Writes {
 		if c.Writes[i].DelayRequested {
-			b = appendUint(append(b, tagDelayRequested), uint64(i))
+			b = append(b, tagDelayRequested)
+			b = appendUint(b, uint64(i))
 		}
 	}
 	return b
@@ -280,19 +319,28 @@ func (c *WriteJournal) readTag(tag byte, r *reader) {
 }
 
 func (c *Signal) encode(b []byte) []byte {
-	b = appendBytes(appendBytes(appendUint(b, uint64(c.ID)), c.Queue), c.UniqueKey)
-	if b = appendBytes(appendBytes(b, c.Name), c.Payload); !c.isMessage() {
+	b = appendUint(b, uint64(c.ID))
+	b = appendBytes(b, c.Queue)
+	b = appendBytes(b, c.UniqueKey)
+	b = appendBytes(b, c.Name)
+	b = appendBytes(b, c.Payload)
+	if !c.isMessage() {
 		return b
 	}
-	if b = appendBytes(b, c.MessageID); c.Start != nil {
+	b = appendBytes(b, c.MessageID)
+	if c.Start != nil {
 		b = c.Start.append(b)
 	}
 	return b
 }
 
 func (c *Signal) decode(r *reader) {
-	c.ID, c.Queue, c.UniqueKey = ID(r.uint()), r.string(), r.string()
-	if c.Name, c.Payload = r.string(), r.bytes(); len(r.b) > 0 {
+	c.ID = ID(r.uint())
+	c.Queue = r.string()
+	c.UniqueKey = r.string()
+	c.Name = r.string()
+	c.Payload = r.bytes()
+	if len(r.b) > 0 {
 		c.MessageID = r.string()
 	}
 	if len(r.b) > 0 {
@@ -302,16 +350,26 @@ func (c *Signal) decode(r *reader) {
 }
 
 func (c *Rewind) encode(b []byte) []byte {
-	if b = appendBytes(appendUint(b, uint64(c.ID)), c.Name); !c.Only {
+	b = appendUint(b, uint64(c.ID))
+	b = appendBytes(b, c.Name)
+	if !c.Only {
 		return b
 	}
-	return appendBytes(append(appendUint(b, uint64(c.Child.ID)), byte(c.Child.State)), c.Child.Result)
+	b = appendUint(b, uint64(c.Child.ID))
+	b = append(b, byte(c.Child.State))
+	return appendBytes(b, c.Child.Result)
 }
 
 func (c *Rewind) decode(r *reader) {
-	c.ID, c.Name = ID(r.uint()), r.string()
-	if c.Only = len(r.b) > 0; c.Only {
-		c.Child = EndedChild{ID: ID(r.uint()), State: State(r.byteMax(byte(stateCount - 1))), Result: r.string()}
+	c.ID = ID(r.uint())
+	c.Name = r.string()
+	c.Only = len(r.b) > 0
+	if c.Only {
+		c.Child = EndedChild{
+			ID:     ID(r.uint()),
+			State:  State(r.byteMax(byte(stateCount - 1))),
+			Result: r.string(),
+		}
 	}
 }
 
@@ -325,7 +383,7 @@ func appendNumbers(b []byte, numbers []uint32) []byte {
 
 func (r *reader) numbers() (numbers []uint32) {
 	for range r.count() {
-		numbers = append(numbers, uint32(r.uintMax(math.MaxUint32)))
+		numbers = append(numbers, r.uint32())
 	}
 	return numbers
 }
@@ -335,10 +393,18 @@ func appendEntries(b []byte, entries []JournalEntry) []byte {
 	b = appendUint(b, uint64(len(entries)))
 	for i := range entries {
 		e := &entries[i]
-		b = appendBytes(appendBytes(append(b, byte(e.Kind), byte(e.State)), e.Name), e.Value)
-		b = appendInt(appendInt(appendInt(appendBool(b, e.Omitted), e.StartedAt), e.FinishedAt), e.Deadline)
-		b = appendUint(appendUint(b, uint64(e.Child)), e.Revision)
-		b = appendUint(appendUint(b, uint64(e.Number)), uint64(e.Position))
+		b = append(b, byte(e.Kind))
+		b = append(b, byte(e.State))
+		b = appendBytes(b, e.Name)
+		b = appendBytes(b, e.Value)
+		b = appendBool(b, e.Omitted)
+		b = appendInt(b, e.StartedAt)
+		b = appendInt(b, e.FinishedAt)
+		b = appendInt(b, e.Deadline)
+		b = appendUint(b, uint64(e.Child))
+		b = appendUint(b, e.Revision)
+		b = appendUint(b, uint64(e.Number))
+		b = appendUint(b, uint64(e.Position))
 	}
 	return b
 }
@@ -347,12 +413,20 @@ func appendEntries(b []byte, entries []JournalEntry) []byte {
 const minEntry = 12
 
 func (r *reader) entries() (entries []JournalEntry) {
-	for range r.uintMax(uint64(len(r.b) / minEntry)) {
+	for range r.countOf(minEntry) {
 		entries = append(entries, JournalEntry{
-			Kind: EntryKind(r.byteMax(byte(entryKindCount - 1))), State: EntryState(r.byteMax(byte(entryStateCount - 1))),
-			Name: r.string(), Value: r.bytes(), Omitted: r.bool(), StartedAt: r.int(), FinishedAt: r.int(), Deadline: r.int(),
-			Child: ID(r.uint()), Revision: r.uint(),
-			Number: uint32(r.uintMax(math.MaxUint32)), Position: uint32(r.uintMax(math.MaxUint32)),
+			Kind:       EntryKind(r.byteMax(byte(entryKindCount - 1))),
+			State:      EntryState(r.byteMax(byte(entryStateCount - 1))),
+			Name:       r.string(),
+			Value:      r.bytes(),
+			Omitted:    r.bool(),
+			StartedAt:  r.int(),
+			FinishedAt: r.int(),
+			Deadline:   r.int(),
+			Child:      ID(r.uint()),
+			Revision:   r.uint(),
+			Number:     r.uint32(),
+			Position:   r.uint32(),
 		})
 	}
 	return entries
@@ -377,11 +451,25 @@ func (e *JournalEntry) usesStepRules() bool {
 func (t *NewTask) appendStepRules(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		b = appendUint(b, uint64(e.DetailLen)|uint64(e.Attempt)<<32) // Attempt is 0 below LevelStepAttempts
-		b = appendUint(appendNumbers(appendBytes(b, e.Mailbox), e.Candidates), e.Digest)
-		b = appendFlags(b, e.Provisional, e.ByOperator, e.Reopened, e.Confirmed, e.Interrupted, e.Keep, e.Starts, e.Run)
+		failure := uint64(e.DetailLen)
+		failure |= uint64(e.Attempt) << 32 // 0 below LevelStepAttempts
+		b = appendUint(b, failure)
+		b = appendBytes(b, e.Mailbox)
+		b = appendNumbers(b, e.Candidates)
+		b = appendUint(b, e.Digest)
+		b = appendFlags(b,
+			e.Provisional,
+			e.ByOperator,
+			e.Reopened,
+			e.Confirmed,
+			e.Interrupted,
+			e.Keep,
+			e.Starts,
+			e.Run,
+		)
 	}
-	if b = appendBool(b, t.Inherits != nil); t.Inherits != nil {
+	b = appendBool(b, t.Inherits != nil)
+	if t.Inherits != nil {
 		b = t.Inherits.append(b)
 	}
 	return b
@@ -391,9 +479,21 @@ func (t *NewTask) readStepRules(r *reader) {
 	for i := range t.Steps {
 		e := &t.Steps[i]
 		failure := r.uint()
-		e.DetailLen, e.Attempt = uint32(failure), uint32(failure>>32)
-		e.Mailbox, e.Candidates, e.Digest = r.string(), r.numbers(), r.uint()
-		r.flags(&e.Provisional, &e.ByOperator, &e.Reopened, &e.Confirmed, &e.Interrupted, &e.Keep, &e.Starts, &e.Run)
+		e.DetailLen = uint32(failure)
+		e.Attempt = uint32(failure >> 32)
+		e.Mailbox = r.string()
+		e.Candidates = r.numbers()
+		e.Digest = r.uint()
+		r.flags(
+			&e.Provisional,
+			&e.ByOperator,
+			&e.Reopened,
+			&e.Confirmed,
+			&e.Interrupted,
+			&e.Keep,
+			&e.Starts,
+			&e.Run,
+		)
 	}
 	if r.bool() {
 		t.Inherits = new(Inheritance)
@@ -410,7 +510,8 @@ func (t *NewTask) usesStepRepairs() bool {
 func (t *NewTask) appendStepRepairs(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		b = appendUint(appendFlags(b, e.PlainSleep, e.Supplied), e.SaveNumber)
+		b = appendFlags(b, e.PlainSleep, e.Supplied)
+		b = appendUint(b, e.SaveNumber)
 	}
 	return b
 }

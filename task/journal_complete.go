@@ -14,11 +14,15 @@ type CompleteStep struct {
 }
 
 func (c *CompleteStep) encode(b []byte) []byte {
-	return appendBytes(appendBytes(appendUint(b, uint64(c.ID)), c.Name), c.Result)
+	b = appendUint(b, uint64(c.ID))
+	b = appendBytes(b, c.Name)
+	return appendBytes(b, c.Result)
 }
 
 func (c *CompleteStep) decode(r *reader) {
-	c.ID, c.Name, c.Result = ID(r.uint()), r.string(), r.bytes()
+	c.ID = ID(r.uint())
+	c.Name = r.string()
+	c.Result = r.bytes()
 }
 
 func (*CompleteStep) opcode() opcode    { return opCompleteStep }

@@ -61,11 +61,14 @@ func (j journal) leasePageBytes() int {
 }
 
 func (j journal) version() (version []byte) {
-	rest, start := j.get(journalCount), journalHeader
+	rest := j.get(journalCount)
+	start := journalHeader
 	for offset, e := range j.all() {
-		if rest--; rest&(rest+1) == 0 { // 2^n - 1 entries follow
+		rest--
+		if rest&(rest+1) == 0 { // 2^n - 1 entries follow
 			end := offset + len(e)
-			version = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(version, e.number()), j.blockHash(start, end))
+			version = binary.LittleEndian.AppendUint32(version, e.number())
+			version = binary.LittleEndian.AppendUint64(version, j.blockHash(start, end))
 			start = end
 		}
 	}
@@ -74,9 +77,11 @@ func (j journal) version() (version []byte) {
 
 func (j journal) unchangedSince(version []byte) (ranges []NumberRange) {
 	version = version[:min(len(version), maxVersionBlocks*versionBlockBytes)]
-	first, end := uint32(1), min(journalHeader, len(j))
+	first := uint32(1)
+	end := min(journalHeader, len(j))
 	for ; len(version) >= versionBlockBytes; version = version[versionBlockBytes:] {
-		last, start := binary.LittleEndian.Uint32(version), end
+		last := binary.LittleEndian.Uint32(version)
+		start := end
 		if last < first || last == math.MaxUint32 {
 			break
 		}

@@ -83,14 +83,16 @@ func (j journal) appendInlined(b []byte, numbers []uint32, value func(entry) []b
 	b = append(b, j[:journalHeader]...)
 	for _, e := range j.all() {
 		start := len(b)
-		if b = append(b, e...); !contains(numbers, e.number()) {
+		b = append(b, e...)
+		if !contains(numbers, e.number()) {
 			continue
 		}
 		if v := value(e); e.holds(v) {
 			b[start+entryFlags] &^= entryExternal
 			b = append(b, v...)
 		} else {
-			missing.numbers, missing.bytes = append(missing.numbers, e.number()), missing.bytes+e.valueLen()
+			missing.numbers = append(missing.numbers, e.number())
+			missing.bytes += e.valueLen()
 		}
 	}
 	return b, missing
@@ -103,7 +105,8 @@ func (m *Machine) keepValues(record []byte, r *record) ([]byte, *missingValues) 
 		return record, nil
 	}
 	j := m.journalOf(r)
-	numbers, before := j.keptValues(m.queueOf(r).settings.KeepStepValues), len(record)
+	numbers := j.keptValues(m.queueOf(r).settings.KeepStepValues)
+	before := len(record)
 	if len(numbers) == 0 {
 		return record, nil
 	}

@@ -32,7 +32,8 @@ type iterationTable []byte
 
 func newIterationTable(list []Iteration) (t iterationTable) {
 	for _, i := range list {
-		t = appendUint(appendBytes(t, i.Prefix), uint64(i.Number))
+		t = appendBytes(t, i.Prefix)
+		t = appendUint(t, uint64(i.Number))
 	}
 	return t
 }
@@ -40,7 +41,12 @@ func newIterationTable(list []Iteration) (t iterationTable) {
 // all yields prefixes that alias the table.
 func (t iterationTable) all() iter.Seq2[string, uint32] {
 	return func(yield func(string, uint32) bool) {
-		for r := (reader{b: t}); len(r.b) > 0 && yield(r.string(), r.number()); {
+		for r := (reader{b: t}); len(r.b) > 0; {
+			prefix := r.string()
+			number := r.uint32()
+			if !yield(prefix, number) {
+				return
+			}
 		}
 	}
 }
@@ -48,7 +54,8 @@ func (t iterationTable) all() iter.Seq2[string, uint32] {
 func (t iterationTable) valid() bool {
 	r := reader{b: t}
 	for len(r.b) > 0 {
-		_, _ = r.string(), r.number()
+		r.string() // prefix
+		r.uint32() // number
 	}
 	return !r.bad
 }
@@ -106,7 +113,8 @@ type replacedChildren []byte
 
 func newReplacedChildren(list []ReplacedChild) (t replacedChildren) {
 	for _, c := range list {
-		t = appendBytes(binary.BigEndian.AppendUint64(t, c.Digest), c.KeyPrefix)
+		t = binary.BigEndian.AppendUint64(t, c.Digest)
+		t = appendBytes(t, c.KeyPrefix)
 	}
 	return t
 }
@@ -114,14 +122,18 @@ func newReplacedChildren(list []ReplacedChild) (t replacedChildren) {
 func (t replacedChildren) valid() bool {
 	r := reader{b: t}
 	for len(r.b) > 0 {
-		_, _ = r.fixed64(), r.string()
+		r.fixed64() // digest
+		r.string()  // key prefix
 	}
 	return !r.bad
 }
 
 func (t replacedChildren) list() (list []ReplacedChild) {
 	for r := (reader{b: t}); len(r.b) > 0; {
-		list = append(list, ReplacedChild{r.fixed64(), strings.Clone(r.string())})
+		list = append(list, ReplacedChild{
+			Digest:    r.fixed64(),
+			KeyPrefix: strings.Clone(r.string()),
+		})
 	}
 	return list
 }
@@ -133,7 +145,9 @@ func digestOf(b []byte) uint64 {
 }
 
 func (st *stepState) childDigest(name string) uint64 {
-	return digestOf(append(appendUint(nil, uint64(st.iterations.of(name))), name...))
+	b := appendUint(nil, uint64(st.iterations.of(name)))
+	b = append(b, name...)
+	return digestOf(b)
 }
 
 // replace remembers the children among removed entries. If a name has been replaced before, the key prefix of its first child is kept.
@@ -157,7 +171,9 @@ func (st *stepState) inheritanceOfChild(name string) *Inheritance {
 	}
 	digest := st.childDigest(name)
 	for r := (reader{b: st.replaced}); len(r.b) > 0; {
-		if d, prefix := r.fixed64(), r.string(); d == digest {
+		stored := r.fixed64()
+		prefix := r.string()
+		if stored == digest {
 			return &Inheritance{KeyPrefix: strings.Clone(prefix)}
 		}
 	}

@@ -32,8 +32,10 @@ const (
 )
 
 func newEnvelope(origin uint32, digest uint64, starts bool, mailbox string) []byte {
-	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(nil, origin), digest)
-	return append(append(b, byte(b2i(starts))*envelopeStarts), mailbox...)
+	b := binary.LittleEndian.AppendUint32(nil, origin)
+	b = binary.LittleEndian.AppendUint64(b, digest)
+	b = append(b, byte(b2i(starts))*envelopeStarts)
+	return append(b, mailbox...)
 }
 
 // envelope returns the entry's envelope, or nil.
@@ -151,7 +153,8 @@ func (e entry) carrying(from entry) entry {
 		mailbox = string(e.mailbox())
 	}
 	out := e.extended(newEnvelope(from.origin(), from.digest(), from.envelopeHas(envelopeStarts), mailbox))
-	out[entryState], out[entryFlags] = byte(EntryDone), entryExtended|from[entryFlags]&(entryExternal|entryOmitted)
+	out[entryState] = byte(EntryDone)
+	out[entryFlags] = entryExtended | from[entryFlags]&(entryExternal|entryOmitted)
 	binary.LittleEndian.PutUint64(out[entryStarted:], uint64(min(e.started(), from.ended())))
 	copy(out[entryEnded:entryRef], from[entryEnded:])
 	copy(out[entryLen:entryReached], from[entryLen:])
@@ -228,7 +231,8 @@ func (t *returns) deliver(s slot) {
 	for _, e := range t.messages {
 		j.add(journalLast, 1)
 		binary.LittleEndian.PutUint32(e[entryNumber:], j.get(journalLast))
-		encoded, mailboxes = append(encoded, e...), append(mailboxes, string(e.name()))
+		encoded = append(encoded, e...)
+		mailboxes = append(mailboxes, string(e.name()))
 	}
 	j.add(journalCount, len(t.messages))
 	j = t.m.splice(t.r, j, len(j), 0, encoded)

@@ -64,36 +64,66 @@ type stepState struct {
 var emptyStepState = new(stepState).append(nil)
 
 func (st *stepState) append(b []byte) []byte {
-	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
-	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
-	b = appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
-	switch {
-	case st.onlyRepeatedSaves:
-		return appendBool(appendBytes(appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), st.usedSteps), st.missed), true)
-	case len(st.missed) > 0:
-		return appendBytes(appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), st.usedSteps), st.missed)
-	case st.usedSteps:
-		return appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), true)
-	case st.unaware != 0 || len(st.keptKey) > 0:
-		return appendBytes(appendUint(b, st.unaware), st.keptKey)
+	b = appendBytes(b, st.keyPrefix)
+	b = appendBytes(b, st.iterations)
+	b = appendBytes(b, st.replaced)
+	b = appendBytes(b, st.digests)
+	b = st.cancel.append(b)
+	b = appendUint(b, uint64(st.baseline))
+	b = appendBool(b, st.undone)
+	b = appendBool(b, st.repeats)
+	b = appendUint(b, uint64(st.held))
+	b = appendUint(b, uint64(st.heldUpTo))
+	b = appendBool(b, st.shielded)
+	b = appendBool(b, st.compensated)
+
+	// The remaining fields have no tags, so each is written if it or a later one is set.
+	withMissed := len(st.missed) > 0 || st.onlyRepeatedSaves
+	withUsedSteps := st.usedSteps || withMissed
+	if st.unaware != 0 || len(st.keptKey) > 0 || withUsedSteps {
+		b = appendUint(b, st.unaware)
+		b = appendBytes(b, st.keptKey)
+	}
+	if withUsedSteps {
+		b = appendBool(b, st.usedSteps)
+	}
+	if withMissed {
+		b = appendBytes(b, st.missed)
+	}
+	if st.onlyRepeatedSaves {
+		b = appendBool(b, true)
 	}
 	return b
 }
 
 func (r *reader) stepState() stepState {
 	st := stepState{
-		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
-		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), repeats: r.bool(), held: r.number(), heldUpTo: r.number(),
-		shielded: r.bool(), compensated: r.bool(),
+		keyPrefix:   r.string(),
+		iterations:  r.bytes(),
+		replaced:    r.bytes(),
+		digests:     r.bytes(),
+		cancel:      r.cancellation(),
+		baseline:    r.uint16(),
+		undone:      r.bool(),
+		repeats:     r.bool(),
+		held:        r.uint32(),
+		heldUpTo:    r.uint32(),
+		shielded:    r.bool(),
+		compensated: r.bool(),
 	}
 	if len(r.b) > 0 {
-		st.unaware, st.keptKey = r.uint(), r.bytes()
+		st.unaware = r.uint()
+		st.keptKey = r.bytes()
 	}
-	st.usedSteps = len(r.b) > 0 && r.bool()
+	if len(r.b) > 0 {
+		st.usedSteps = r.bool()
+	}
 	if len(r.b) > 0 {
 		st.missed = r.bytes()
 	}
-	st.onlyRepeatedSaves = len(r.b) > 0 && r.bool()
+	if len(r.b) > 0 {
+		st.onlyRepeatedSaves = r.bool()
+	}
 	return st
 }
 
@@ -130,7 +160,8 @@ func (m *Machine) stepStateOf(r *record) stepState {
 
 // setStepState stores st. The caller must have called touch. The journal moves in the arena, but its offsets stay valid.
 func (m *Machine) setStepState(r *record, st *stepState) {
-	c, encoded := m.coldOf(r), st.append(nil)
+	c := m.coldOf(r)
+	encoded := st.append(nil)
 	if bytes.Equal(encoded, emptyStepState) {
 		encoded = nil
 	}
@@ -195,19 +226,26 @@ type Inheritance struct {
 }
 
 func (in *Inheritance) append(b []byte) []byte {
-	b = appendBytes(appendBytes(b, in.KeyPrefix), newIterationTable(in.Iterations))
-	b = appendBytes(appendBytes(b, newDigestList(in.Digests)), newReplacedChildren(in.Replaced))
+	b = appendBytes(b, in.KeyPrefix)
+	b = appendBytes(b, newIterationTable(in.Iterations))
+	b = appendBytes(b, newDigestList(in.Digests))
+	b = appendBytes(b, newReplacedChildren(in.Replaced))
 	return in.Cancel.append(b)
 }
 
 func (in *Inheritance) read(r *reader) {
 	in.KeyPrefix = r.string()
-	iterations, digests, replaced := iterationTable(r.bytes()), digestList(r.bytes()), replacedChildren(r.bytes())
-	if in.Cancel = r.cancellation(); !iterations.valid() || len(digests)%digestSize != 0 || !replaced.valid() {
+	iterations := iterationTable(r.bytes())
+	digests := digestList(r.bytes())
+	replaced := replacedChildren(r.bytes())
+	in.Cancel = r.cancellation()
+	if !iterations.valid() || len(digests)%digestSize != 0 || !replaced.valid() {
 		r.fail()
 		return
 	}
-	in.Iterations, in.Digests, in.Replaced = iterations.list(), digests.list(), replaced.list()
+	in.Iterations = iterations.list()
+	in.Digests = digests.list()
+	in.Replaced = replaced.list()
 }
 
 func (in *Inheritance) valid() bool {
@@ -265,8 +303,6 @@ func (t *Task) describeSteps(c *cold) {
 		t.WaitingFor = c.journal.awaitedMailboxes()
 	}
 }
-
-func (r *reader) number() uint32 { return uint32(r.uintMax(math.MaxUint32)) }
 
 // digestList holds the digests of the IDs of a task's most recent messages, oldest first.
 type digestList []byte

@@ -91,7 +91,8 @@ func (m *Machine) appendValue(b []byte, key uniqueKey) []byte {
 	if value == nil {
 		return nil
 	}
-	return append(append(b, recordVersion), value...)
+	b = append(b, recordVersion)
+	return append(b, value...)
 }
 
 // evictValues frees values of a committed checkpoint until the cached bytes are within the budget.

@@ -45,7 +45,9 @@ func (m *Machine) forgetArchived() {
 }
 
 func (a Archived) append(b []byte) []byte {
-	return appendInt(appendUint(append(b, recordVersion), a.Index), a.At)
+	b = append(b, recordVersion)
+	b = appendUint(b, a.Index)
+	return appendInt(b, a.At)
 }
 
 func (m *Machine) readArchived(id uint64, b []byte) error {
@@ -53,7 +55,10 @@ func (m *Machine) readArchived(id uint64, b []byte) error {
 	if id != archivedID || r.byte() != recordVersion {
 		return errCorrupt
 	}
-	m.archived = Archived{Index: r.uint(), At: r.int()}
+	m.archived = Archived{
+		Index: r.uint(),
+		At:    r.int(),
+	}
 	if m.archived.Index == 0 {
 		r.fail()
 	}

@@ -394,8 +394,11 @@ func (m *Machine) CanaryOf(o *Operation) (known, failed int) { return m.canary(o
 
 // append encodes an operation for the state file and the hash.
 func (o *operation) append(b []byte) []byte {
-	b = append(b, recordVersion, byte(o.State), o.Stage)
-	b = o.Cursor.append(o.OperationPlan.append(b))
+	b = append(b, recordVersion)
+	b = append(b, byte(o.State))
+	b = append(b, o.Stage)
+	b = o.OperationPlan.append(b)
+	b = o.Cursor.append(b)
 	for _, n := range o.totals() {
 		b = appendUint(b, *n)
 	}
@@ -403,13 +406,19 @@ func (o *operation) append(b []byte) []byte {
 	for _, n := range o.CanarySetbacks {
 		b = appendUint(b, uint64(n))
 	}
-	b = appendUint(appendUint(b, uint64(o.CanaryTasks)), uint64(o.CanaryFailed))
+	b = appendUint(b, uint64(o.CanaryTasks))
+	b = appendUint(b, uint64(o.CanaryFailed))
 	b = appendUint(b, uint64(len(o.Errors)))
 	for _, e := range o.Errors {
-		b = append(appendUint(b, uint64(e.ID)), byte(e.Code), byte(e.State))
+		b = appendUint(b, uint64(e.ID))
+		b = append(b, byte(e.Code))
+		b = append(b, byte(e.State))
 	}
 	b = appendBytes(b, o.Why)
-	return appendInt(appendInt(appendInt(appendInt(b, o.StartedAt), o.UpdatedAt), o.EndedAt), o.NextAt)
+	b = appendInt(b, o.StartedAt)
+	b = appendInt(b, o.UpdatedAt)
+	b = appendInt(b, o.EndedAt)
+	return appendInt(b, o.NextAt)
 }
 
 func (o *operation) totals() []*uint64 {
@@ -422,7 +431,8 @@ func readOperation(id ID, b []byte) (*operation, error) {
 		return nil, errCorrupt
 	}
 	o := &operation{Operation: Operation{ID: id}}
-	o.State, o.Stage = OperationState(r.byteMax(byte(operationStateCount-1))), r.byteMax(stageAll)
+	o.State = OperationState(r.byteMax(byte(operationStateCount - 1)))
+	o.Stage = r.byteMax(stageAll)
 	o.OperationPlan.read(&r)
 	o.OperationPlan = o.clone()
 	o.Cursor = r.operationCursor()
@@ -431,16 +441,22 @@ func readOperation(id ID, b []byte) (*operation, error) {
 	}
 	o.Canary = slices.Clone(r.ids())
 	for range o.Canary {
-		o.CanarySetbacks = append(o.CanarySetbacks, uint32(r.uintMax(1<<32-1)))
+		o.CanarySetbacks = append(o.CanarySetbacks, r.uint32())
 	}
-	o.CanaryTasks, o.CanaryFailed = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
+	o.CanaryTasks = r.uint32()
+	o.CanaryFailed = r.uint32()
 	for range r.uintMax(maxOperationErrors) {
 		o.Errors = append(o.Errors, OperationError{
-			ID: ID(r.uint()), Code: Code(r.byteMax(byte(codeCount - 1))), State: State(r.byteMax(byte(stateCount - 1))),
+			ID:    ID(r.uint()),
+			Code:  Code(r.byteMax(byte(codeCount - 1))),
+			State: State(r.byteMax(byte(stateCount - 1))),
 		})
 	}
 	o.Why = strings.Clone(r.string())
-	o.StartedAt, o.UpdatedAt, o.EndedAt, o.NextAt = r.int(), r.int(), r.int(), r.int()
+	o.StartedAt = r.int()
+	o.UpdatedAt = r.int()
+	o.EndedAt = r.int()
+	o.NextAt = r.int()
 	if r.bad || o.check(SupportedLevel) != OK || o.Stage < stageOne {
 		return nil, errCorrupt
 	}

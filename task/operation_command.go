@@ -267,34 +267,51 @@ func (o *Operation) StageLeft() int {
 
 func (p *OperationPlan) append(b []byte) []byte {
 	b = append(b, byte(p.Action))
-	b = appendBytes(appendBytes(b, p.Queue), p.Kind)
+	b = appendBytes(b, p.Queue)
+	b = appendBytes(b, p.Kind)
 	b = appendUint(b, uint64(len(p.States)))
 	for _, s := range p.States {
 		b = append(b, byte(s))
 	}
-	b = appendBytes(appendBytes(b, p.Filter), p.Name)
-	b = appendUint(appendUint(b, p.Expected), uint64(p.Rate))
-	return appendUint(appendInt(b, p.CanaryWait), uint64(p.CanaryFailures))
+	b = appendBytes(b, p.Filter)
+	b = appendBytes(b, p.Name)
+	b = appendUint(b, p.Expected)
+	b = appendUint(b, uint64(p.Rate))
+	b = appendInt(b, p.CanaryWait)
+	return appendUint(b, uint64(p.CanaryFailures))
 }
 
 func (p *OperationPlan) read(r *reader) {
 	p.Action = OperationAction(r.byteMax(byte(operationActionCount - 1)))
-	p.Queue, p.Kind = r.string(), r.string()
+	p.Queue = r.string()
+	p.Kind = r.string()
 	p.States = make([]State, r.uintMax(uint64(stateCount)))
 	for i := range p.States {
 		p.States[i] = State(r.byteMax(byte(stateCount - 1)))
 	}
-	p.Filter, p.Name = r.string(), r.string()
-	p.Expected, p.Rate = r.uint(), uint32(r.uintMax(1<<32-1))
-	p.CanaryWait, p.CanaryFailures = r.int(), uint16(r.uintMax(1<<16-1))
+	p.Filter = r.string()
+	p.Name = r.string()
+	p.Expected = r.uint()
+	p.Rate = r.uint32()
+	p.CanaryWait = r.int()
+	p.CanaryFailures = r.uint16()
 }
 
-func (c OperationCursor) append(b []byte) []byte { return appendUint(appendUint(b, c.A), c.B) }
+func (c OperationCursor) append(b []byte) []byte {
+	b = appendUint(b, c.A)
+	return appendUint(b, c.B)
+}
 
-func (r *reader) operationCursor() OperationCursor { return OperationCursor{A: r.uint(), B: r.uint()} }
+func (r *reader) operationCursor() OperationCursor {
+	return OperationCursor{
+		A: r.uint(),
+		B: r.uint(),
+	}
+}
 
 func (c *StartOperation) encode(b []byte) []byte {
-	return appendOwner(c.Plan.append(b), string(c.Team))
+	b = c.Plan.append(b)
+	return appendOwner(b, string(c.Team))
 }
 
 func (c *StartOperation) decode(r *reader) {
@@ -303,36 +320,51 @@ func (c *StartOperation) decode(r *reader) {
 }
 
 func (c *StepOperation) encode(b []byte) []byte {
-	b = c.To.append(c.From.append(appendUint(b, uint64(c.ID))))
+	b = appendUint(b, uint64(c.ID))
+	b = c.From.append(b)
+	b = c.To.append(b)
 	b = appendUint(b, c.Visited)
 	b = appendUint(b, uint64(len(c.Tasks)))
 	for _, t := range c.Tasks {
-		b = append(appendUint(b, uint64(t.ID)), byte(t.State))
+		b = appendUint(b, uint64(t.ID))
+		b = append(b, byte(t.State))
 		if t.State.Finished() {
-			b = appendUint(appendUint(b, uint64(t.Queue)), t.Sequence)
+			b = appendUint(b, uint64(t.Queue))
+			b = appendUint(b, t.Sequence)
 		}
 	}
-	return appendBool(appendIDs(b, c.Failed), c.End)
+	b = appendIDs(b, c.Failed)
+	return appendBool(b, c.End)
 }
 
 // minOperationTask is the smallest encoding of an OperationTask.
 const minOperationTask = 2
 
 func (c *StepOperation) decode(r *reader) {
-	c.ID, c.From, c.To = ID(r.uint()), r.operationCursor(), r.operationCursor()
+	c.ID = ID(r.uint())
+	c.From = r.operationCursor()
+	c.To = r.operationCursor()
 	c.Visited = r.uint()
-	c.Tasks = make([]OperationTask, r.uintMax(uint64(len(r.b)/minOperationTask)))
+	c.Tasks = make([]OperationTask, r.countOf(minOperationTask))
 	for i := range c.Tasks {
 		t := &c.Tasks[i]
-		t.ID, t.State = ID(r.uint()), State(r.byteMax(byte(stateCount-1)))
+		t.ID = ID(r.uint())
+		t.State = State(r.byteMax(byte(stateCount - 1)))
 		if t.State.Finished() {
-			t.Queue, t.Sequence = uint32(r.uintMax(1<<32-1)), r.uint()
+			t.Queue = r.uint32()
+			t.Sequence = r.uint()
 		}
 	}
-	c.Failed, c.End = r.ids(), r.bool()
+	c.Failed = r.ids()
+	c.End = r.bool()
 }
 
 func (c *AbortOperation) encode(b []byte) []byte {
-	return appendBytes(appendUint(b, uint64(c.ID)), c.Why)
+	b = appendUint(b, uint64(c.ID))
+	return appendBytes(b, c.Why)
 }
-func (c *AbortOperation) decode(r *reader) { c.ID, c.Why = ID(r.uint()), r.string() }
+
+func (c *AbortOperation) decode(r *reader) {
+	c.ID = ID(r.uint())
+	c.Why = r.string()
+}

@@ -180,7 +180,8 @@ func (m *Machine) appendParent(b []byte, id ID) []byte {
 		return nil
 	}
 	o := m.outcomeOf(id, p)
-	return o.append(append(b, recordVersion))
+	b = append(b, recordVersion)
+	return o.append(b)
 }
 
 // readParent loads a parent's outcome from the state file.

@@ -146,8 +146,11 @@ func appendItems(b []byte, items []Item) []byte {
 			n++
 		}
 		it := items[i]
-		b = appendUint(appendUint(appendUint(b, uint64(n)), uint64(it.ID)), it.Other)
-		b = append(b, byte(it.Code), byte(it.State))
+		b = appendUint(b, uint64(n))
+		b = appendUint(b, uint64(it.ID))
+		b = appendUint(b, it.Other)
+		b = append(b, byte(it.Code))
+		b = append(b, byte(it.State))
 		i += n
 	}
 	return b
@@ -171,7 +174,12 @@ func readItems(b []byte) ([]Item, error) {
 	var items []Item
 	for uint64(len(items)) < total && !r.bad {
 		n := r.uintMax(total - uint64(len(items)))
-		it := Item{ID: ID(r.uint()), Other: r.uint(), Code: Code(r.byteMax(byte(codeCount - 1))), State: State(r.byteMax(byte(stateCount - 1)))}
+		it := Item{
+			ID:    ID(r.uint()),
+			Other: r.uint(),
+			Code:  Code(r.byteMax(byte(codeCount - 1))),
+			State: State(r.byteMax(byte(stateCount - 1))),
+		}
 		if n == 0 {
 			r.fail()
 		}

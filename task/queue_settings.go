@@ -162,11 +162,14 @@ func (s *QueueSettings) weightOf(key string) uint16 {
 }
 
 func (s *QueueSettings) append(b []byte) []byte {
-	b = append(appendUint(b, uint64(s.MaxAttempts)), s.MaxWorkerDeaths)
-	b = appendInt(appendInt(b, s.Timeout), s.TTL)
+	b = appendUint(b, uint64(s.MaxAttempts))
+	b = append(b, s.MaxWorkerDeaths)
+	b = appendInt(b, s.Timeout)
+	b = appendInt(b, s.TTL)
 	b = appendBackoff(b, s.Backoff)
 	b = appendInt(b, s.RetentionAge)
-	return appendUint(appendUint(b, s.RetentionBytes), s.RetentionTasks)
+	b = appendUint(b, s.RetentionBytes)
+	return appendUint(b, s.RetentionTasks)
 }
 
 // isUnset reports whether all settings are the defaults.
@@ -177,9 +180,14 @@ func (s *QueueSettings) isUnset() bool {
 }
 
 func (s *QueueSettings) read(r *reader) {
-	s.MaxAttempts, s.MaxWorkerDeaths = uint16(r.uintMax(1<<16-1)), r.byte()
-	s.Timeout, s.TTL, s.Backoff = r.int(), r.int(), r.backoff()
-	s.RetentionAge, s.RetentionBytes, s.RetentionTasks = r.int(), r.uint(), r.uint()
+	s.MaxAttempts = r.uint16()
+	s.MaxWorkerDeaths = r.byte()
+	s.Timeout = r.int()
+	s.TTL = r.int()
+	s.Backoff = r.backoff()
+	s.RetentionAge = r.int()
+	s.RetentionBytes = r.uint()
+	s.RetentionTasks = r.uint()
 }
 
 // Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk formats.
@@ -209,40 +217,52 @@ const (
 
 func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.MaxRunning != 0 {
-		b = appendUint(append(b, tagMaxRunning), uint64(s.MaxRunning))
+		b = append(b, tagMaxRunning)
+		b = appendUint(b, uint64(s.MaxRunning))
 	}
 	if s.Rate != (Rate{}) {
-		b = s.Rate.append(append(b, tagRate))
+		b = append(b, tagRate)
+		b = s.Rate.append(b)
 	}
 	if s.KeyMaxRunning != 0 {
-		b = appendUint(append(b, tagKeyMaxRunning), uint64(s.KeyMaxRunning))
+		b = append(b, tagKeyMaxRunning)
+		b = appendUint(b, uint64(s.KeyMaxRunning))
 	}
 	if s.KeyRate != (Rate{}) {
-		b = s.KeyRate.append(append(b, tagKeyRate))
+		b = append(b, tagKeyRate)
+		b = s.KeyRate.append(b)
 	}
 	if len(s.FairWeights) > 0 {
-		b = appendUint(append(b, tagFairWeights), uint64(len(s.FairWeights)))
+		b = append(b, tagFairWeights)
+		b = appendUint(b, uint64(len(s.FairWeights)))
 		for _, w := range s.FairWeights {
-			b = appendUint(appendBytes(b, w.Key), uint64(w.Weight))
+			b = appendBytes(b, w.Key)
+			b = appendUint(b, uint64(w.Weight))
 		}
 	}
 	if s.PriorityAging != 0 {
-		b = appendInt(append(b, tagPriorityAging), s.PriorityAging)
+		b = append(b, tagPriorityAging)
+		b = appendInt(b, s.PriorityAging)
 	}
 	if s.StickyWait != 0 {
-		b = appendInt(append(b, tagStickyWait), s.StickyWait)
+		b = append(b, tagStickyWait)
+		b = appendInt(b, s.StickyWait)
 	}
 	if s.MaxTasks != 0 {
-		b = appendUint(append(b, tagMaxTasks), s.MaxTasks)
+		b = append(b, tagMaxTasks)
+		b = appendUint(b, s.MaxTasks)
 	}
 	if s.MaxBytes != 0 {
-		b = appendUint(append(b, tagMaxBytes), s.MaxBytes)
+		b = append(b, tagMaxBytes)
+		b = appendUint(b, s.MaxBytes)
 	}
 	if s.DeadLetterQueue != "" {
-		b = appendBytes(append(b, tagDeadLetterQueue), s.DeadLetterQueue)
+		b = append(b, tagDeadLetterQueue)
+		b = appendBytes(b, s.DeadLetterQueue)
 	}
 	if s.DeadLetterRetention != 0 {
-		b = appendInt(append(b, tagDeadLetterRetention), s.DeadLetterRetention)
+		b = append(b, tagDeadLetterRetention)
+		b = appendInt(b, s.DeadLetterRetention)
 	}
 	if s.KeepStepValues {
 		b = append(b, tagKeepStepValues)
@@ -259,17 +279,20 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 func (s *QueueSettings) readTag(tag byte, r *reader) {
 	switch tag {
 	case tagMaxRunning:
-		s.MaxRunning = uint32(r.uintMax(1<<32 - 1))
+		s.MaxRunning = r.uint32()
 	case tagRate:
 		s.Rate = r.rate()
 	case tagKeyMaxRunning:
-		s.KeyMaxRunning = uint32(r.uintMax(1<<32 - 1))
+		s.KeyMaxRunning = r.uint32()
 	case tagKeyRate:
 		s.KeyRate = r.rate()
 	case tagFairWeights:
 		s.FairWeights = make([]KeyWeight, r.count())
 		for i := range s.FairWeights {
-			s.FairWeights[i] = KeyWeight{Key: r.string(), Weight: uint16(r.uintMax(1<<16 - 1))}
+			s.FairWeights[i] = KeyWeight{
+				Key:    r.string(),
+				Weight: r.uint16(),
+			}
 		}
 	case tagPriorityAging:
 		s.PriorityAging = r.int()
@@ -282,7 +305,8 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 	case tagDeadLetterQueue:
 		s.DeadLetterQueue = r.string()
 	case tagDeadLetterRetention:
-		if s.DeadLetterRetention = r.int(); s.DeadLetterRetention <= 0 {
+		s.DeadLetterRetention = r.int()
+		if s.DeadLetterRetention <= 0 {
 			r.fail()
 		}
 	case tagKeepStepValues:
@@ -297,11 +321,17 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 }
 
 func (r Rate) append(b []byte) []byte {
-	return appendUint(appendInt(appendUint(b, uint64(r.Tasks)), r.Per), uint64(r.Burst))
+	b = appendUint(b, uint64(r.Tasks))
+	b = appendInt(b, r.Per)
+	return appendUint(b, uint64(r.Burst))
 }
 
 func (r *reader) rate() Rate {
-	return Rate{Tasks: uint32(r.uintMax(1<<32 - 1)), Per: r.int(), Burst: uint32(r.uintMax(1<<32 - 1))}
+	return Rate{
+		Tasks: r.uint32(),
+		Per:   r.int(),
+		Burst: r.uint32(),
+	}
 }
 
 func cloneWeights(list []KeyWeight) []KeyWeight {

@@ -88,7 +88,9 @@ func PutQuota(pattern string, limits QuotaLimits, revision uint64) *PutDocument 
 
 // PutManagedQuota is like PutQuota, and also sets ManagedBy.
 func PutManagedQuota(pattern string, limits QuotaLimits, managedBy string, revision uint64) *PutDocument {
-	return &PutDocument{Space: SpaceQuota, Name: pattern, Body: append(limits.append(nil), managedBy...), If: revision}
+	body := limits.append(nil)
+	body = append(body, managedBy...)
+	return &PutDocument{Space: SpaceQuota, Name: pattern, Body: body, If: revision}
 }
 
 func (l *QuotaLimits) amounts() []*uint64 {
@@ -111,7 +113,8 @@ func readQuotaBody(b []byte) (l QuotaLimits, managedBy string, ok bool) {
 		*n = r.uint()
 	}
 	l.Rate = r.rate()
-	managedBy, r.b = string(r.b), nil
+	managedBy = string(r.b)
+	r.b = nil
 	return l, managedBy, version == recordVersion && r.done() == nil
 }
 

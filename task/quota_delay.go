@@ -25,18 +25,26 @@ type attemptDelay struct {
 	delay FollowUpDelay
 }
 
-func (d attemptDelay) append(b []byte) []byte { return append(appendUint(b, d.token), byte(d.delay)) }
+func (d attemptDelay) append(b []byte) []byte {
+	b = appendUint(b, d.token)
+	return append(b, byte(d.delay))
+}
 
 func (r *reader) attemptDelay() attemptDelay {
-	return attemptDelay{r.uint(), FollowUpDelay(r.byteMax(byte(FollowUpRefused)))}
+	return attemptDelay{
+		token: r.uint(),
+		delay: FollowUpDelay(r.byteMax(byte(FollowUpRefused))),
+	}
 }
 
 func (c *NoteDelay) encode(b []byte) []byte {
-	return attemptDelay{c.Lease.Token, c.Delay}.append(appendUint(b, uint64(c.Lease.ID)))
+	b = appendUint(b, uint64(c.Lease.ID))
+	return attemptDelay{c.Lease.Token, c.Delay}.append(b)
 }
 
 func (c *NoteDelay) decode(r *reader) {
-	id, d := ID(r.uint()), r.attemptDelay()
+	id := ID(r.uint())
+	d := r.attemptDelay()
 	*c = NoteDelay{LeaseRef{ID: id, Token: d.token}, d.delay}
 }
 

@@ -5,14 +5,17 @@ import (
 	"strings"
 )
 
-// recordVersion is the base version of state file records. leveledMeta is the version of the meta record from feature level 2 on. Such a
-// record starts with the feature level, which determines whether the rest can be read.
+// recordVersion is the base version of state file records. leveledMeta is the version of the meta
+// record from feature level 2 on. Such a record starts with the feature level, which determines
+// whether the rest can be read.
 const (
 	recordVersion = 1
 	leveledMeta   = 2
-	// readyTask is the version of a task record that includes the time at which the task became ready.
+	// readyTask is the version of a task record that includes the time at which the task became
+	// ready.
 	readyTask = 2
-	// leasedTask is the version of a running task's record that includes that time, even if it is 0, and a beforeLease.
+	// leasedTask is the version of a running task's record that includes that time, even if it is
+	// 0, and a beforeLease.
 	leasedTask = 3
 )
 
@@ -22,7 +25,8 @@ const maxTimeout = (1<<63 - 1) / 1000
 // appendTask encodes a live task without its payload: the canonical form, equal on every member.
 func (m *Machine) appendTask(b []byte, r *record) []byte {
 	version := byte(recordVersion)
-	s, x := m.tasks.shape(r), m.tasks.extra(r)
+	s := m.tasks.shape(r)
+	x := m.tasks.extra(r)
 	before, leased := m.undo.before[r.id]
 	switch {
 	case leased:
@@ -30,7 +34,13 @@ func (m *Machine) appendTask(b []byte, r *record) []byte {
 	case x.ready != 0:
 		version = readyTask
 	}
-	b = append(b, version, byte(r.state), byte(x.reason), s.priority, r.holdings()|byte(x.basis)<<basisShift)
+	b = append(b,
+		version,
+		byte(r.state),
+		byte(x.reason),
+		s.priority,
+		r.holdings()|byte(x.basis)<<basisShift,
+	)
 	if version >= readyTask {
 		b = appendInt(b, x.ready)
 	}
@@ -39,20 +49,31 @@ func (m *Machine) appendTask(b []byte, r *record) []byte {
 	}
 	b = appendUint(b, uint64(s.queue))
 	b = appendBytes(b, m.kindOf(r))
-	b = appendUint(appendUint(b, uint64(r.payloadLen)), uint64(r.payloadSum))
-	b = appendInt(appendInt(appendInt(appendInt(b, r.enqueued), x.at), x.expires), x.started)
+	b = appendUint(b, uint64(r.payloadLen))
+	b = appendUint(b, uint64(r.payloadSum))
+	b = appendInt(b, r.enqueued)
+	b = appendInt(b, x.at)
+	b = appendInt(b, x.expires)
+	b = appendInt(b, x.started)
 	b = appendUint(b, x.token)
 	var order int64
 	var session uint64
 	switch r.state {
 	case Pending:
-		order, session = r.order, m.reservedFor(r)
+		order = r.order
+		session = m.reservedFor(r)
 	case Running:
-		order, session = r.order, m.sessions.all[r.owner].id
+		order = r.order
+		session = m.sessions.all[r.owner].id
 	}
-	b = appendUint(appendInt(b, order), session)
-	b = appendUint(appendUint(appendUint(b, uint64(x.attempt)), uint64(s.maxAttempts)), uint64(x.failures))
-	b = appendUint(append(b, x.deaths, s.maxDeaths), s.timeout)
+	b = appendInt(b, order)
+	b = appendUint(b, session)
+	b = appendUint(b, uint64(x.attempt))
+	b = appendUint(b, uint64(s.maxAttempts))
+	b = appendUint(b, uint64(x.failures))
+	b = append(b, x.deaths)
+	b = append(b, s.maxDeaths)
+	b = appendUint(b, s.timeout)
 	return append(b, m.coldBytes(r)...)
 }
 
@@ -72,8 +93,8 @@ func (r *record) holdings() (held byte) {
 	return held
 }
 
-// storedTask is the decoded record of a live task. It holds the kind name, shape and session ID themselves, because the table indexes that
-// refer to them in memory differ between members.
+// storedTask is the decoded record of a live task. It holds the kind name, shape and session ID
+// themselves, because the table indexes that refer to them in memory differ between members.
 type storedTask struct {
 	record
 	extra
@@ -92,7 +113,8 @@ func readTask(b []byte) (storedTask, error) {
 	if version < recordVersion || version > leasedTask {
 		return t, errCorrupt
 	}
-	t.state, t.reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
+	t.state = State(r.byteMax(byte(stateCount - 1)))
+	t.reason = Reason(r.byteMax(byte(reasonCount - 1)))
 	t.priority = r.byteMax(priorities - 1)
 	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisBackoff)<<basisShift)
 	t.basis = runBasis(held >> basisShift)
@@ -100,7 +122,8 @@ func readTask(b []byte) (storedTask, error) {
 		t.flags |= flagUnique
 	}
 	if version == readyTask {
-		if t.ready = r.int(); t.ready == 0 {
+		t.ready = r.int()
+		if t.ready == 0 {
 			r.fail()
 		}
 	}
@@ -111,12 +134,23 @@ func readTask(b []byte) (storedTask, error) {
 			r.fail()
 		}
 	}
-	t.queue, t.kindName = uint32(r.uintMax(1<<32-1)), r.string()
-	t.payloadLen, t.payloadSum = uint32(r.uintMax(maxPayload)), uint32(r.uintMax(1<<32-1))
-	t.enqueued, t.at, t.expires, t.started = r.int(), r.int(), r.int(), r.int()
-	t.token, t.order, t.session = r.uint(), r.int(), r.uint()
-	t.attempt, t.maxAttempts, t.failures = uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1))
-	t.deaths, t.maxDeaths, t.timeout = r.byte(), r.byte(), r.uintMax(maxTimeout)
+	t.queue = r.uint32()
+	t.kindName = r.string()
+	t.payloadLen = uint32(r.uintMax(maxPayload))
+	t.payloadSum = r.uint32()
+	t.enqueued = r.int()
+	t.at = r.int()
+	t.expires = r.int()
+	t.started = r.int()
+	t.token = r.uint()
+	t.order = r.int()
+	t.session = r.uint()
+	t.attempt = r.uint16()
+	t.maxAttempts = r.uint16()
+	t.failures = r.uint16()
+	t.deaths = r.byte()
+	t.maxDeaths = r.byte()
+	t.timeout = r.uintMax(maxTimeout)
 	t.cold = r.b
 	if r.bad || t.state == None || t.state.Finished() {
 		return t, errCorrupt
@@ -145,7 +179,11 @@ func readTask(b []byte) (storedTask, error) {
 	if c.journal != nil {
 		t.flags |= flagJournal
 	}
-	if c.journal != nil && !c.journal.valid() || t.reason.Suspended() && (c.journal == nil || t.state != Scheduled && t.state != Blocked) {
+	if c.journal != nil && !c.journal.valid() {
+		r.fail()
+	}
+	canBeSuspended := c.journal != nil && (t.state == Scheduled || t.state == Blocked)
+	if t.reason.Suspended() && !canBeSuspended {
 		r.fail()
 	}
 	if !validStepState(c.steps) {
@@ -163,18 +201,33 @@ func readTask(b []byte) (storedTask, error) {
 
 // appendFinished encodes the history record of a task that is finishing, without its payload.
 func (m *Machine) appendFinished(b []byte, r *record, q *queue, to State, worker string, result []byte) []byte {
-	s, x := m.tasks.shape(r), m.tasks.extra(r)
-	b = append(b, recordVersion, byte(to), byte(x.reason), s.priority, x.deaths, s.maxDeaths)
-	b = appendUint(appendUint(appendUint(b, uint64(r.id)), uint64(q.number)), q.history.next)
-	b = appendBytes(appendBytes(b, q.name), m.kindOf(r))
+	s := m.tasks.shape(r)
+	x := m.tasks.extra(r)
+	b = append(b,
+		recordVersion,
+		byte(to),
+		byte(x.reason),
+		s.priority,
+		x.deaths,
+		s.maxDeaths,
+	)
+	b = appendUint(b, uint64(r.id))
+	b = appendUint(b, uint64(q.number))
+	b = appendUint(b, q.history.next)
+	b = appendBytes(b, q.name)
+	b = appendBytes(b, m.kindOf(r))
 	b = appendUint(b, uint64(r.payloadLen))
 	b = appendInt(b, r.enqueued)
-	b = appendInt(appendInt(b, x.started), m.now)
+	b = appendInt(b, x.started)
+	b = appendInt(b, m.now)
 	b = appendInt(b, x.expires)
 	b = appendUint(b, x.token)
-	b = appendUint(appendUint(appendUint(b, uint64(x.attempt)), uint64(s.maxAttempts)), uint64(x.failures))
+	b = appendUint(b, uint64(x.attempt))
+	b = appendUint(b, uint64(s.maxAttempts))
+	b = appendUint(b, uint64(x.failures))
 	b = appendUint(b, s.timeout)
-	b = appendBytes(appendBytes(b, worker), result)
+	b = appendBytes(b, worker)
+	b = appendBytes(b, result)
 	return append(b, m.coldBytes(r)...)
 }
 
@@ -185,14 +238,25 @@ func DecodeFinished(b []byte) (Task, error) {
 		return Task{}, errCorrupt
 	}
 	var t Task
-	t.State, t.Reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
-	t.Priority, t.WorkerDeaths, t.MaxWorkerDeaths = r.byteMax(priorities-1), r.byte(), r.byte()
-	t.ID, t.QueueNumber, t.HistorySequence = ID(r.uint()), uint32(r.uintMax(1<<32-1)), r.uint()
-	t.Queue, t.Kind = strings.Clone(r.string()), strings.Clone(r.string())
+	t.State = State(r.byteMax(byte(stateCount - 1)))
+	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
+	t.Priority = r.byteMax(priorities - 1)
+	t.WorkerDeaths = r.byte()
+	t.MaxWorkerDeaths = r.byte()
+	t.ID = ID(r.uint())
+	t.QueueNumber = r.uint32()
+	t.HistorySequence = r.uint()
+	t.Queue = strings.Clone(r.string())
+	t.Kind = strings.Clone(r.string())
 	t.PayloadLen = uint32(r.uintMax(maxPayload))
-	t.EnqueuedAt, t.StartedAt, t.FinishedAt, t.ExpiresAt = r.int(), r.int(), r.int(), r.int()
+	t.EnqueuedAt = r.int()
+	t.StartedAt = r.int()
+	t.FinishedAt = r.int()
+	t.ExpiresAt = r.int()
 	t.Token = r.uint()
-	t.Attempt, t.MaxAttempts, t.Failures = uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1)), uint16(r.uintMax(1<<16-1))
+	t.Attempt = r.uint16()
+	t.MaxAttempts = r.uint16()
+	t.Failures = r.uint16()
 	t.Timeout = Duration(r.uintMax(maxTimeout)) * 1000
 	t.Worker = strings.Clone(r.string())
 	t.Result = slices.Clone(r.bytes())
@@ -234,11 +298,16 @@ func (m *Machine) appendMeta(b []byte) []byte {
 	if m.level == BaseLevel {
 		b = append(b, recordVersion)
 	} else {
-		b = appendUint(append(b, leveledMeta), uint64(m.level))
+		b = append(b, leveledMeta)
+		b = appendUint(b, uint64(m.level))
 	}
-	b = appendInt(appendInt(appendInt(b, m.now), m.front), m.back)
-	b = appendUint(appendUint(b, uint64(m.nextID)), m.lastToken)
-	b = appendUint(appendUint(b, m.lastSession), m.lastProducer)
+	b = appendInt(b, m.now)
+	b = appendInt(b, m.front)
+	b = appendInt(b, m.back)
+	b = appendUint(b, uint64(m.nextID))
+	b = appendUint(b, m.lastToken)
+	b = appendUint(b, m.lastSession)
+	b = appendUint(b, m.lastProducer)
 	b = appendUint(b, m.requests.first)
 	b = appendUint(b, uint64(len(m.purges)))
 	for _, n := range m.purges {
@@ -246,7 +315,9 @@ func (m *Machine) appendMeta(b []byte) []byte {
 	}
 	b = appendUint(b, uint64(len(m.cascades)))
 	for _, c := range m.cascades {
-		b = appendUint(appendBool(appendUint(b, uint64(c.parent)), c.ok), uint64(c.below))
+		b = appendUint(b, uint64(c.parent))
+		b = appendBool(b, c.ok)
+		b = appendUint(b, uint64(c.below))
 	}
 	return m.appendMetaTags(b)
 }
@@ -256,7 +327,7 @@ func (m *Machine) readMeta(b []byte) error {
 	switch r.byte() {
 	case recordVersion:
 	case leveledMeta:
-		m.level = uint32(r.uintMax(1<<32 - 1))
+		m.level = r.uint32()
 		if r.bad || m.level <= BaseLevel {
 			return errCorrupt
 		}
@@ -266,16 +337,24 @@ func (m *Machine) readMeta(b []byte) error {
 	default:
 		return errCorrupt
 	}
-	m.now, m.front, m.back = r.int(), r.int(), r.int()
-	m.nextID, m.lastToken = ID(r.uint()), r.uint()
-	m.lastSession, m.lastProducer = r.uint(), r.uint()
+	m.now = r.int()
+	m.front = r.int()
+	m.back = r.int()
+	m.nextID = ID(r.uint())
+	m.lastToken = r.uint()
+	m.lastSession = r.uint()
+	m.lastProducer = r.uint()
 	m.requests.first = r.uint()
 	m.requests.saved = m.requests.first
 	for range r.count() {
-		m.purges = append(m.purges, uint32(r.uintMax(1<<32-1)))
+		m.purges = append(m.purges, r.uint32())
 	}
 	for range r.count() {
-		m.cascades = append(m.cascades, cascade{parent: ID(r.uint()), ok: r.bool(), below: ID(r.uint())})
+		m.cascades = append(m.cascades, cascade{
+			parent: ID(r.uint()),
+			ok:     r.bool(),
+			below:  ID(r.uint()),
+		})
 	}
 	m.readMetaTags(&r)
 	return r.done()
@@ -290,18 +369,25 @@ func (q *queue) append(b []byte) []byte {
 	if len(tags) > 0 {
 		version = taggedQueue
 	}
-	b = append(b, version, byte(q.mode))
+	b = append(b, version)
+	b = append(b, byte(q.mode))
 	b = appendBytes(b, q.name)
 	b = q.settings.append(b)
 	for _, n := range q.totals() {
 		b = appendUint(b, *n)
 	}
-	b = appendUint(appendUint(b, uint64(q.purgeMark)), uint64(q.purgeCursor))
+	b = appendUint(b, uint64(q.purgeMark))
+	b = appendUint(b, uint64(q.purgeCursor))
 	h := &q.history
-	b = appendUint(appendUint(appendUint(b, h.first), h.next), h.bytes)
+	b = appendUint(b, h.first)
+	b = appendUint(b, h.next)
+	b = appendUint(b, h.bytes)
 	b = appendUint(b, uint64(len(h.blocks)))
 	for _, k := range h.blocks {
-		b = appendInt(appendInt(appendUint(appendUint(b, k.count), k.bytes), k.start), k.last)
+		b = appendUint(b, k.count)
+		b = appendUint(b, k.bytes)
+		b = appendInt(b, k.start)
+		b = appendInt(b, k.last)
 	}
 	return append(b, tags...)
 }
@@ -316,16 +402,28 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 	if version != recordVersion && version != taggedQueue {
 		return nil, errCorrupt
 	}
-	q := &queue{number: number, mode: QueueMode(r.byteMax(byte(queueModeCount - 1))), name: strings.Clone(r.string())}
+	q := &queue{
+		number: number,
+		mode:   QueueMode(r.byteMax(byte(queueModeCount - 1))),
+		name:   strings.Clone(r.string()),
+	}
 	q.settings.read(&r)
 	for _, n := range q.totals() {
 		*n = r.uint()
 	}
-	q.purgeMark, q.purgeCursor = ID(r.uint()), ID(r.uint())
+	q.purgeMark = ID(r.uint())
+	q.purgeCursor = ID(r.uint())
 	h := &q.history
-	h.first, h.next, h.bytes = r.uint(), r.uint(), r.uint()
+	h.first = r.uint()
+	h.next = r.uint()
+	h.bytes = r.uint()
 	for range r.count() {
-		h.blocks = append(h.blocks, historyBlock{count: r.uint(), bytes: r.uint(), start: r.int(), last: r.int()})
+		h.blocks = append(h.blocks, historyBlock{
+			count: r.uint(),
+			bytes: r.uint(),
+			start: r.int(),
+			last:  r.int(),
+		})
 	}
 	if version == taggedQueue {
 		r.tail(q)
@@ -338,12 +436,14 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 const (
 	// drainingSession is the record version of a draining session.
 	drainingSession = 2
-	// patternSession is the record version of a session with queue patterns or per-queue limits. The record ends with those fields and the
-	// draining flag.
+	// patternSession is the record version of a session with queue patterns or per-queue limits.
+	// The record ends with those fields and the draining flag.
 	patternSession = 3
-	// termsSession is the record version of a session that is local or has its own TTL. It continues the record of a patternSession.
+	// termsSession is the record version of a session that is local or has its own TTL. It
+	// continues the record of a patternSession.
 	termsSession = 4
-	// renewerSession is the record version of a session with a recorded renewer. It continues the record of a termsSession.
+	// renewerSession is the record version of a session with a recorded renewer. It continues the
+	// record of a termsSession.
 	renewerSession = 5
 )
 
@@ -360,11 +460,15 @@ func (s *session) append(b []byte) []byte {
 		version = drainingSession
 	}
 	b = append(b, version)
-	b = appendBytes(appendBytes(b, s.worker), s.pool)
-	b = appendInt(appendInt(b, s.openedAt), s.silent)
+	b = appendBytes(b, s.worker)
+	b = appendBytes(b, s.pool)
+	b = appendInt(b, s.openedAt)
+	b = appendInt(b, s.silent)
 	b = appendUint(b, uint64(len(s.queues)))
 	for _, q := range s.queues {
-		b = appendInt(appendInt(appendBytes(b, q.name), q.weight), q.current)
+		b = appendBytes(b, q.name)
+		b = appendInt(b, q.weight)
+		b = appendInt(b, q.current)
 	}
 	b = appendUint(b, uint64(len(s.kinds)))
 	for _, k := range s.kinds {
@@ -373,12 +477,16 @@ func (s *session) append(b []byte) []byte {
 	b = appendLabels(b, s.labels)
 	if version >= patternSession {
 		for _, q := range s.queues {
-			b = appendUint(appendUint(append(b, byte(b2i(q.wild))), uint64(q.maxRunning)), uint64(q.last))
+			b = append(b, byte(b2i(q.wild)))
+			b = appendUint(b, uint64(q.maxRunning))
+			b = appendUint(b, uint64(q.last))
 		}
 		b = append(b, byte(b2i(s.draining)))
 	}
 	if version >= termsSession {
-		b = appendTokens(appendBool(appendInt(b, s.ttl), s.local), s.started)
+		b = appendInt(b, s.ttl)
+		b = appendBool(b, s.local)
+		b = appendTokens(b, s.started)
 	}
 	if version >= renewerSession {
 		b = appendBytes(b, s.renewer)
@@ -393,11 +501,19 @@ func readSession(id uint64, b []byte) (*session, error) {
 		return nil, errCorrupt
 	}
 	s := &session{
-		id: id, worker: strings.Clone(r.string()), pool: strings.Clone(r.string()), openedAt: r.int(), silent: r.int(),
+		id:       id,
+		worker:   strings.Clone(r.string()),
+		pool:     strings.Clone(r.string()),
+		openedAt: r.int(),
+		silent:   r.int(),
 		draining: version == drainingSession,
 	}
 	for range r.count() {
-		s.queues = append(s.queues, servedQueue{name: strings.Clone(r.string()), weight: r.int(), current: r.int()})
+		s.queues = append(s.queues, servedQueue{
+			name:    strings.Clone(r.string()),
+			weight:  r.int(),
+			current: r.int(),
+		})
 	}
 	for range r.count() {
 		s.kinds = append(s.kinds, strings.Clone(r.string()))
@@ -406,12 +522,16 @@ func readSession(id uint64, b []byte) (*session, error) {
 	if version >= patternSession {
 		for i := range s.queues {
 			q := &s.queues[i]
-			q.wild, q.maxRunning, q.last = r.bool(), uint32(r.uintMax(1<<16-1)), uint32(r.uintMax(1<<32-1))
+			q.wild = r.bool()
+			q.maxRunning = uint32(r.uint16())
+			q.last = r.uint32()
 		}
 		s.draining = r.bool()
 	}
 	if version >= termsSession {
-		s.ttl, s.local, s.started = r.int(), r.bool(), r.tokens()
+		s.ttl = r.int()
+		s.local = r.bool()
+		s.started = r.tokens()
 	}
 	if version >= renewerSession {
 		s.renewer = strings.Clone(r.string())
@@ -422,7 +542,8 @@ func readSession(id uint64, b []byte) (*session, error) {
 func (p *producer) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = appendBytes(b, p.name)
-	b = appendUint(appendInt(b, p.lastUsed), p.floor)
+	b = appendInt(b, p.lastUsed)
+	b = appendUint(b, p.floor)
 	n := 0
 	for _, seq := range sortedKeys(p.responses) {
 		n += len(p.responses[seq])
@@ -430,7 +551,8 @@ func (p *producer) append(b []byte) []byte {
 	b = appendUint(b, uint64(n))
 	for _, seq := range sortedKeys(p.responses) {
 		for _, a := range p.responses[seq] {
-			b = appendUint(appendUint(b, seq), uint64(a.part))
+			b = appendUint(b, seq)
+			b = appendUint(b, uint64(a.part))
 			b = appendBytes(b, a.items)
 		}
 	}
@@ -442,10 +564,19 @@ func readProducer(id uint64, b []byte) (*producer, error) {
 	if r.byte() != recordVersion {
 		return nil, errCorrupt
 	}
-	p := &producer{id: id, name: strings.Clone(r.string()), lastUsed: r.int(), floor: r.uint(), responses: map[uint64][]response{}}
+	p := &producer{
+		id:        id,
+		name:      strings.Clone(r.string()),
+		lastUsed:  r.int(),
+		floor:     r.uint(),
+		responses: map[uint64][]response{},
+	}
 	for range r.count() {
 		seq := r.uint()
-		a := response{part: uint32(r.uintMax(1<<32 - 1)), items: slices.Clone(r.bytes())}
+		a := response{
+			part:  r.uint32(),
+			items: slices.Clone(r.bytes()),
+		}
 		if _, err := readItems(a.items); err != nil {
 			return nil, err
 		}
@@ -457,8 +588,10 @@ func readProducer(id uint64, b []byte) (*producer, error) {
 }
 
 func (e *requestEntry) append(b []byte) []byte {
-	b = appendBytes(append(b, recordVersion), e.id)
-	b = append(appendInt(b, e.at), byte(e.code))
+	b = append(b, recordVersion)
+	b = appendBytes(b, e.id)
+	b = appendInt(b, e.at)
+	b = append(b, byte(e.code))
 	return appendBytes(b, e.items)
 }
 
@@ -467,7 +600,12 @@ func readRequest(b []byte) (requestEntry, error) {
 	if r.byte() != recordVersion {
 		return requestEntry{}, errCorrupt
 	}
-	e := requestEntry{id: strings.Clone(r.string()), at: r.int(), code: Code(r.byteMax(byte(codeCount - 1))), items: slices.Clone(r.bytes())}
+	e := requestEntry{
+		id:    strings.Clone(r.string()),
+		at:    r.int(),
+		code:  Code(r.byteMax(byte(codeCount - 1))),
+		items: slices.Clone(r.bytes()),
+	}
 	if _, err := readItems(e.items); err != nil {
 		return requestEntry{}, err
 	}
@@ -475,32 +613,53 @@ func readRequest(b []byte) (requestEntry, error) {
 }
 
 func (e *uniqueEntry) append(b []byte) []byte {
-	return appendInt(appendUint(append(b, recordVersion), uint64(e.holder)), e.until)
+	b = append(b, recordVersion)
+	b = appendUint(b, uint64(e.holder))
+	return appendInt(b, e.until)
 }
 
-// readUnique decodes the record of a unique window. Keys are hashed, so while quotas exist the record ends with the name of its queue.
+// readUnique decodes the record of a unique window. Keys are hashed, so while quotas exist the
+// record ends with the name of its queue.
 func readUnique(b []byte) (e uniqueEntry, queue string, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
 		return uniqueEntry{}, "", errCorrupt
 	}
-	e = uniqueEntry{holder: ID(r.uint()), until: r.int()}
+	e = uniqueEntry{
+		holder: ID(r.uint()),
+		until:  r.int(),
+	}
 	queue = r.owner()
 	return e, queue, r.done()
 }
 
-// DecodeTask decodes the record of a live task, for tools that read a state file without building a machine. The result does not alias b.
+// DecodeTask decodes the record of a live task, for tools that read a state file without building a
+// machine. The result does not alias b.
 func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, error) {
 	s, err := readTask(b)
 	if err != nil {
 		return Task{}, err
 	}
 	t := Task{
-		ID: id, Queue: queueName(s.queue), QueueNumber: s.queue, Kind: strings.Clone(s.kindName), State: s.state,
-		Reason: s.reason, Priority: s.priority, PayloadLen: s.payloadLen, PayloadOnDisk: s.payloadLen > 0,
-		Attempt: s.attempt, MaxAttempts: s.maxAttempts, Failures: s.failures, WorkerDeaths: s.deaths,
-		MaxWorkerDeaths: s.maxDeaths, Timeout: Duration(s.timeout) * 1000, EnqueuedAt: s.enqueued,
-		ExpiresAt: s.expires, StartedAt: s.started, Token: s.token,
+		ID:              id,
+		Queue:           queueName(s.queue),
+		QueueNumber:     s.queue,
+		Kind:            strings.Clone(s.kindName),
+		State:           s.state,
+		Reason:          s.reason,
+		Priority:        s.priority,
+		PayloadLen:      s.payloadLen,
+		PayloadOnDisk:   s.payloadLen > 0,
+		Attempt:         s.attempt,
+		MaxAttempts:     s.maxAttempts,
+		Failures:        s.failures,
+		WorkerDeaths:    s.deaths,
+		MaxWorkerDeaths: s.maxDeaths,
+		Timeout:         Duration(s.timeout) * 1000,
+		EnqueuedAt:      s.enqueued,
+		ExpiresAt:       s.expires,
+		StartedAt:       s.started,
+		Token:           s.token,
 	}
 	if s.state == Running {
 		t.Session = s.session
@@ -526,8 +685,9 @@ func (t *Task) setTimes(s State, at Time) {
 	}
 }
 
-// DecodeQueue decodes a queue's name, mode, settings, totals and history range, for tools that read a state file without building a
-// machine. Live, OldestAt and Bytes are derived from the tasks and are not set.
+// DecodeQueue decodes a queue's name, mode, settings, totals and history range, for tools that read
+// a state file without building a machine. Live, OldestAt and Bytes are derived from the tasks and
+// are not set.
 func DecodeQueue(number uint32, b []byte) (Queue, error) {
 	q, err := readQueue(number, b)
 	if err != nil {
@@ -554,16 +714,20 @@ func DecodeWorker(session uint64, b []byte) (string, error) {
 func (q *queue) appendTags(b []byte) []byte {
 	b = q.settings.appendTags(b)
 	if q.turns != 0 {
-		b = appendInt(append(b, tagTurns), q.turns)
+		b = append(b, tagTurns)
+		b = appendInt(b, q.turns)
 	}
 	if q.limit != 0 {
-		b = appendInt(append(b, tagLimit), int64(q.limit))
+		b = append(b, tagLimit)
+		b = appendInt(b, int64(q.limit))
 	}
 	if len(q.history.erased) > 0 {
-		b = q.history.appendErased(append(b, tagErased))
+		b = append(b, tagErased)
+		b = q.history.appendErased(b)
 	}
 	if q.keysUntil != 0 {
-		b = appendInt(append(b, tagKeysUntil), q.keysUntil)
+		b = append(b, tagKeysUntil)
+		b = appendInt(b, q.keysUntil)
 	}
 	b = q.history.appendCorrections(b)
 	b = q.streak.appendTag(b)

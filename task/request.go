@@ -146,7 +146,9 @@ const requestKeyBuffer = 256
 // appendKey appends the key under which the request's response is recorded.
 func (c *Request) appendKey(b []byte) []byte {
 	if c.Owner != "" {
-		b = append(append(append(b, ownerMark), c.Owner...), ownerMark)
+		b = append(b, ownerMark)
+		b = append(b, c.Owner...)
+		b = append(b, ownerMark)
 	}
 	return append(b, c.ID...)
 }

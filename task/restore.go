@@ -123,7 +123,8 @@ func (m *Machine) Kept() []Record {
 		}
 	}
 	slices.SortFunc(kept, compareRecords)
-	return m.audit.appendFrom(m.audit.appendKept(kept, true), 0)
+	kept = m.audit.appendKept(kept, true)
+	return m.audit.appendFrom(kept, 0)
 }
 
 // IsKept reports whether a restore removes a record from the backup, because only the cluster's own records of that type are valid.
@@ -161,35 +162,50 @@ const (
 // appendMetaTags encodes the optional fields.
 func (m *Machine) appendMetaTags(b []byte) []byte {
 	if at := m.requests.evictedUntil; at != 0 {
-		b = appendInt(append(b, tagRequestsEvicted), at)
+		b = append(b, tagRequestsEvicted)
+		b = appendInt(b, at)
 	}
 	if len(m.abandoned) > 0 {
-		b = appendIDs(append(b, tagAbandoned), m.abandoned)
+		b = append(b, tagAbandoned)
+		b = appendIDs(b, m.abandoned)
 	}
 	if t := m.timeline; t.ID != 0 {
-		b = appendUint(appendUint(append(b, tagTimeline), t.ID), t.Parent)
-		b = appendInt(appendUint(b, t.Index), t.Time)
+		b = append(b, tagTimeline)
+		b = appendUint(b, t.ID)
+		b = appendUint(b, t.Parent)
+		b = appendUint(b, t.Index)
+		b = appendInt(b, t.Time)
 	}
 	if m.jump != 0 {
-		b = appendInt(append(b, tagJump), m.jump)
+		b = append(b, tagJump)
+		b = appendInt(b, m.jump)
 	}
 	if floor := m.timeRewind.floor; floor != 0 {
-		b = appendInt(append(b, tagRewindFloor), floor)
+		b = append(b, tagRewindFloor)
+		b = appendInt(b, floor)
 	}
 	if m.firstID != 0 {
-		b = appendUint(append(b, tagFirstID), uint64(m.firstID))
+		b = append(b, tagFirstID)
+		b = appendUint(b, uint64(m.firstID))
 	}
 	if p := m.lastMark; p.Mark != 0 {
-		b = appendInt(appendUint(appendUint(append(b, tagLastMark), p.Index), uint64(p.Ordinal)), p.Mark)
+		b = append(b, tagLastMark)
+		b = appendUint(b, p.Index)
+		b = appendUint(b, uint64(p.Ordinal))
+		b = appendInt(b, p.Mark)
 	}
 	if m.expiry != (deadLetterExpiry{}) {
-		b = m.expiry.append(append(b, tagExpiry))
+		b = append(b, tagExpiry)
+		b = m.expiry.append(b)
 	}
 	if m.RewindingTime() {
-		b = m.timeRewind.append(append(b, tagTimeRewind))
+		b = append(b, tagTimeRewind)
+		b = m.timeRewind.append(b)
 	}
 	if m.suspended() {
-		b = appendBytes(appendInt(append(b, tagSuspension), m.suspension.Since), m.suspension.Why)
+		b = append(b, tagSuspension)
+		b = appendInt(b, m.suspension.Since)
+		b = appendBytes(b, m.suspension.Why)
 	}
 	return b
 }
@@ -198,7 +214,12 @@ func (m *Machine) readMetaTags(r *reader) {
 	for len(r.b) > 0 {
 		switch r.byte() {
 		case tagTimeline:
-			m.timeline = Timeline{ID: r.uint(), Parent: r.uint(), Index: r.uint(), Time: r.int()}
+			m.timeline = Timeline{
+				ID:     r.uint(),
+				Parent: r.uint(),
+				Index:  r.uint(),
+				Time:   r.int(),
+			}
 			if m.timeline.ID <= m.timeline.Parent {
 				r.fail()
 			}
@@ -211,7 +232,11 @@ func (m *Machine) readMetaTags(r *reader) {
 		case tagFirstID:
 			m.firstID = ID(r.uint())
 		case tagLastMark:
-			m.lastMark = Position{Index: r.uint(), Ordinal: uint32(r.uintMax(entryEnd)), Mark: r.int()}
+			m.lastMark = Position{
+				Index:   r.uint(),
+				Ordinal: uint32(r.uintMax(entryEnd)),
+				Mark:    r.int(),
+			}
 		case tagExpiry:
 			m.expiry.read(r)
 		case tagTimeRewind:
@@ -219,7 +244,8 @@ func (m *Machine) readMetaTags(r *reader) {
 		case tagAbandoned:
 			m.abandoned = r.ids()
 		case tagSuspension:
-			since, why := r.int(), r.string()
+			since := r.int()
+			why := r.string()
 			if since <= 0 {
 				r.fail()
 				return
@@ -304,18 +330,19 @@ func (a *Adoption) append(b []byte) []byte {
 	if a.Sequence == 0 {
 		return b
 	}
-	return append(appendUint(b, a.Sequence), a.Hash[:]...)
+	b = appendUint(b, a.Sequence)
+	return append(b, a.Hash[:]...)
 }
 
 func (a *Adoption) read(r *reader) {
 	if len(r.b) == 0 {
 		return
 	}
-	if a.Sequence = r.uint(); a.Sequence == 0 || len(r.b) < len(a.Hash) {
+	a.Sequence = r.uint()
+	r.fill(a.Hash[:])
+	if a.Sequence == 0 {
 		r.fail()
-		return
 	}
-	r.b = r.b[copy(a.Hash[:], r.b):]
 }
 
 // maxSuspendedWhy is the maximum length of Suspension.Why in bytes.

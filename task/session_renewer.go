@@ -13,10 +13,14 @@ type RecordRenewer struct {
 }
 
 func (c *RecordRenewer) encode(b []byte) []byte {
-	return appendBytes(appendUint(b, c.Session), c.Renewer)
+	b = appendUint(b, c.Session)
+	return appendBytes(b, c.Renewer)
 }
 
-func (c *RecordRenewer) decode(r *reader) { c.Session, c.Renewer = r.uint(), r.string() }
+func (c *RecordRenewer) decode(r *reader) {
+	c.Session = r.uint()
+	c.Renewer = r.string()
+}
 
 func (*RecordRenewer) opcode() opcode              { return opRecordRenewer }
 func (*RecordRenewer) level() uint32               { return LevelSessionRenewers }

@@ -15,9 +15,14 @@ type RecordStarts struct {
 }
 
 func (c *RecordStarts) encode(b []byte) []byte {
-	return appendTokens(appendUint(b, c.Session), c.Tokens)
+	b = appendUint(b, c.Session)
+	return appendTokens(b, c.Tokens)
 }
-func (c *RecordStarts) decode(r *reader) { c.Session, c.Tokens = r.uint(), r.tokens() }
+
+func (c *RecordStarts) decode(r *reader) {
+	c.Session = r.uint()
+	c.Tokens = r.tokens()
+}
 
 func appendTokens(b []byte, tokens []uint64) []byte {
 	b = appendUint(b, uint64(len(tokens)))

@@ -33,7 +33,9 @@ func (e stickyKey) hash(key uniqueKey) uint64 {
 }
 
 func (e stickyKey) append(b []byte) []byte {
-	return appendUint(appendUint(append(b, recordVersion), e.session), e.token)
+	b = append(b, recordVersion)
+	b = appendUint(b, e.session)
+	return appendUint(b, e.token)
 }
 
 // recordSticky records that a session has leased a task with a sticky key.
@@ -140,7 +142,11 @@ func (m *Machine) reservedFor(r *record) uint64 {
 // readSticky loads a sticky key from the state file.
 func (m *Machine) readSticky(key, b []byte) error {
 	r := reader{b: b}
-	version, e := r.byte(), stickyKey{session: r.uint(), token: r.uint()}
+	version := r.byte()
+	e := stickyKey{
+		session: r.uint(),
+		token:   r.uint(),
+	}
 	s, ok := m.sessions.get(e.session)
 	if r.done() != nil || version != recordVersion || len(key) != len(uniqueKey{}) || !ok {
 		return errCorrupt

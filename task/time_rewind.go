@@ -31,14 +31,20 @@ func (c *RewindTime) decode(r *reader)       { c.To = r.int() }
 func (c *StepRewindTime) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Ticks)))
 	for _, t := range c.Ticks {
-		b = appendInt(appendInt(appendBytes(b, t.Schedule), t.Next), t.Due)
+		b = appendBytes(b, t.Schedule)
+		b = appendInt(b, t.Next)
+		b = appendInt(b, t.Due)
 	}
 	return b
 }
 
 func (c *StepRewindTime) decode(r *reader) {
 	for range r.count() {
-		c.Ticks = append(c.Ticks, FirstTick{Schedule: r.string(), Next: r.int(), Due: r.int()})
+		c.Ticks = append(c.Ticks, FirstTick{
+			Schedule: r.string(),
+			Next:     r.int(),
+			Due:      r.int(),
+		})
 	}
 }
 
@@ -87,13 +93,21 @@ func numberKey(n uint64) (key uniqueKey) {
 func keyNumber(key uniqueKey) uint64 { return binary.BigEndian.Uint64(key[:]) }
 
 func (w *timeRewind) append(b []byte) []byte {
-	b = appendInt(appendInt(appendInt(append(b, byte(w.phase)), w.to), w.by), w.began)
+	b = append(b, byte(w.phase))
+	b = appendInt(b, w.to)
+	b = appendInt(b, w.by)
+	b = appendInt(b, w.began)
 	return appendBytes(b, w.cursor[:])
 }
 
 func (w *timeRewind) read(r *reader) {
-	w.phase, w.to, w.by, w.began = rewindPhase(r.byteMax(byte(rewindDone-1))), r.int(), r.int(), r.int()
-	if cursor := r.bytes(); copy(w.cursor[:], cursor) != len(cursor) || w.phase == notRewinding || w.to <= 0 || w.by <= 0 {
+	w.phase = rewindPhase(r.byteMax(byte(rewindDone - 1)))
+	w.to = r.int()
+	w.by = r.int()
+	w.began = r.int()
+	cursor := r.bytes()
+	copy(w.cursor[:], cursor)
+	if len(cursor) > len(w.cursor) || w.phase == notRewinding || w.to <= 0 || w.by <= 0 {
 		r.fail()
 	}
 }

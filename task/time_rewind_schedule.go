@@ -21,7 +21,8 @@ func (e tickRanges) has(nominal Time) bool {
 func (e tickRanges) append(b []byte) []byte {
 	b = appendUint(b, uint64(len(e)))
 	for _, r := range e {
-		b = appendInt(appendInt(b, r.first), r.last)
+		b = appendInt(b, r.first)
+		b = appendInt(b, r.last)
 	}
 	return b
 }
@@ -31,7 +32,10 @@ func (e *tickRanges) read(r *reader) {
 		return
 	}
 	for range r.uintMax(maxTickRanges) {
-		*e = append(*e, tickRange{r.int(), r.int()})
+		*e = append(*e, tickRange{
+			first: r.int(),
+			last:  r.int(),
+		})
 	}
 	if len(*e) == 0 && len(r.b) == 0 { // an empty list is written only if more follows
 		r.fail()

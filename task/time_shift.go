@@ -82,14 +82,21 @@ type historyCorrection struct {
 // appendCorrections encodes the corrections as tagged fields of the queue's record.
 func (h *history) appendCorrections(b []byte) []byte {
 	for _, c := range h.corrections {
-		b = appendUint(appendInt(appendInt(append(b, tagHistoryCorrection), c.by), c.floor), c.below)
+		b = append(b, tagHistoryCorrection)
+		b = appendInt(b, c.by)
+		b = appendInt(b, c.floor)
+		b = appendUint(b, c.below)
 	}
 	return b
 }
 
 func (h *history) readCorrection(r *reader) {
-	c := historyCorrection{correction{by: r.int(), floor: r.int()}, r.uint()}
-	if h.corrections = append(h.corrections, c); c.by <= 0 || c.below > h.next {
+	var c historyCorrection
+	c.by = r.int()
+	c.floor = r.int()
+	c.below = r.uint()
+	h.corrections = append(h.corrections, c)
+	if c.by <= 0 || c.below > h.next {
 		r.fail()
 	}
 }

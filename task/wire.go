@@ -3,6 +3,7 @@ package task
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"unsafe"
@@ -27,8 +28,9 @@ func appendBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// reader decodes the output of the append functions. After an error it returns zero values, so the caller checks done or bad once at the
-// end. It never returns a count that exceeds the remaining bytes, so a corrupt length cannot cause a large allocation.
+// reader decodes the output of the append functions. After an error it returns zero values, so the
+// caller checks done or bad once at the end. It never returns a count that exceeds the remaining
+// bytes, so a corrupt length cannot cause a large allocation.
 //
 // Decoded strings and byte slices alias the input. A caller that retains one must clone it.
 type reader struct {
@@ -38,10 +40,14 @@ type reader struct {
 	spare   *spareTasks // may be nil
 }
 
-func (r *reader) fail() { r.bad, r.b = true, nil }
+// fail marks the input as corrupt and discards the rest, which ends every loop over it.
+func (r *reader) fail() {
+	r.bad = true
+	r.b = nil
+}
 
 func (r *reader) uint() uint64 {
-	if len(r.b) > 0 && r.b[0] < 0x80 {
+	if len(r.b) > 0 && r.b[0] < 0x80 { // fast path: a varint of one byte
 		v := uint64(r.b[0])
 		r.b = r.b[1:]
 		return v
@@ -55,6 +61,7 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
+// uintMax reads an unsigned integer, and fails if it exceeds limit.
 func (r *reader) uintMax(limit uint64) uint64 {
 	v := r.uint()
 	if v > limit {
@@ -63,6 +70,10 @@ func (r *reader) uintMax(limit uint64) uint64 {
 	}
 	return v
 }
+
+func (r *reader) uint16() uint16 { return uint16(r.uintMax(math.MaxUint16)) }
+
+func (r *reader) uint32() uint32 { return uint32(r.uintMax(math.MaxUint32)) }
 
 func (r *reader) int() int64 {
 	v, n := binary.Varint(r.b)
@@ -84,6 +95,7 @@ func (r *reader) byte() byte {
 	return v
 }
 
+// byteMax reads a byte, and fails if it exceeds limit.
 func (r *reader) byteMax(limit byte) byte {
 	v := r.byte()
 	if v > limit {
@@ -125,6 +137,19 @@ func (r *reader) string() string {
 // count reads the length of a list whose elements take at least one byte each.
 func (r *reader) count() int { return int(r.uintMax(uint64(len(r.b)))) }
 
+// countOf reads the length of a list whose elements take at least minSize bytes each.
+func (r *reader) countOf(minSize int) int { return int(r.uintMax(uint64(len(r.b) / minSize))) }
+
+// fill reads exactly len(dst) bytes into dst.
+func (r *reader) fill(dst []byte) {
+	if len(r.b) < len(dst) {
+		r.fail()
+		return
+	}
+	copy(dst, r.b)
+	r.b = r.b[len(dst):]
+}
+
 // done returns errCorrupt if decoding failed or input remains.
 func (r *reader) done() error {
 	if r.bad || len(r.b) != 0 {
@@ -152,7 +177,10 @@ func (r *reader) labelsInto(labels []Label) []Label {
 	}
 	labels = slices.Grow(labels[:0], n)[:n]
 	for i := range labels {
-		labels[i] = Label{Key: r.string(), Value: r.string()}
+		labels[i] = Label{
+			Key:   r.string(),
+			Value: r.string(),
+		}
 	}
 	return labels
 }
@@ -222,7 +250,11 @@ func appendBackoff(b []byte, v Backoff) []byte {
 }
 
 func (r *reader) backoff() Backoff {
-	v := Backoff{Initial: r.int(), Maximum: r.int(), Multiplier: uint32(r.uintMax(1<<32 - 1))}
+	v := Backoff{
+		Initial:    r.int(),
+		Maximum:    r.int(),
+		Multiplier: r.uint32(),
+	}
 	if n := r.count(); n > 0 {
 		v.Delays = make([]Duration, n)
 		for i := range v.Delays {
@@ -232,13 +264,16 @@ func (r *reader) backoff() Backoff {
 	return v
 }
 
-// appendFlagged encodes a value below 128 and a flag in one byte. It is only for released encodings; see tail.go.
+// appendFlagged encodes a value below 128 and a flag in one byte. It is only for released
+// encodings; see tail.go.
 func appendFlagged(b []byte, v byte, flag bool) []byte { return append(b, v|byte(b2i(flag))<<7) }
 
 // flagged decodes the output of appendFlagged, whose value must not exceed limit.
 func (r *reader) flagged(limit byte) (v byte, flag bool) {
 	b := r.byte()
-	if v, flag = b&0x7f, b>>7 != 0; v > limit {
+	v = b & 0x7f
+	flag = b>>7 != 0
+	if v > limit {
 		r.fail()
 		return 0, false
 	}

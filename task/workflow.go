@@ -170,12 +170,16 @@ func (m *Machine) stepWorkflowCancel() bool {
 }
 
 func (w *workflow) append(b []byte) []byte {
-	b = appendBytes(append(b, recordVersion), w.name)
-	b = appendInt(appendInt(appendUint(b, uint64(w.members)), w.created), w.ended)
+	b = append(b, recordVersion)
+	b = appendBytes(b, w.name)
+	b = appendUint(b, uint64(w.members))
+	b = appendInt(b, w.created)
+	b = appendInt(b, w.ended)
 	for _, n := range w.totals() {
 		b = appendUint(b, *n)
 	}
-	b = appendUint(appendBool(b, w.cancelled), uint64(w.cursor))
+	b = appendBool(b, w.cancelled)
+	b = appendUint(b, uint64(w.cursor))
 	if len(w.queues) > 0 {
 		b = appendNames(b, w.queues)
 	}
@@ -192,19 +196,34 @@ func (w *workflow) totals() []*uint64 {
 func (m *Machine) readWorkflow(id ID, b []byte) error {
 	r := reader{b: b}
 	version := r.byte()
-	w := &workflow{id: id, name: strings.Clone(r.string()), members: uint32(r.uintMax(MaxGraphTasks)), created: r.int(), ended: r.int()}
+	w := &workflow{
+		id:      id,
+		name:    strings.Clone(r.string()),
+		members: uint32(r.uintMax(MaxGraphTasks)),
+		created: r.int(),
+		ended:   r.int(),
+	}
 	for _, n := range w.totals() {
 		*n = r.uintMax(MaxGraphTasks)
 	}
-	w.cancelled, w.cursor = r.bool(), ID(r.uint())
+	w.cancelled = r.bool()
+	w.cursor = ID(r.uint())
 	if len(r.b) > 0 {
-		if w.queues = cloneNames(r.names()); len(w.queues) == 0 {
+		w.queues = cloneNames(r.names())
+		if len(w.queues) == 0 {
 			r.fail()
 		}
 	}
+	if r.done() != nil || version != recordVersion {
+		return errCorrupt
+	}
+
 	last := id + ID(w.members)
-	if r.done() != nil || version != recordVersion || w.counts.Total() != uint64(w.members) || id == 0 || last < id || last > m.nextID ||
-		(w.ended != 0) != (w.counts.live() == 0) || w.cursor != 0 && (w.cursor <= id || w.cursor > last) {
+	validIDs := id != 0 && id <= last && last <= m.nextID
+	validCounts := w.counts.Total() == uint64(w.members)
+	validEnd := (w.ended != 0) == (w.counts.live() == 0)
+	validCursor := w.cursor == 0 || (id < w.cursor && w.cursor <= last)
+	if !validIDs || !validCounts || !validEnd || !validCursor {
 		return errCorrupt
 	}
 	m.workflows.add(w)
