@@ -270,14 +270,13 @@ func (m *Machine) limitFairKey(t *fairKey) {
 			m.touchFairKey(t)
 		}
 	}
-	changed := closed != t.closed
+	wasClosed := t.closed
 	t.closed = closed
-	m.updateStanding(q, t)
-	if !changed {
-		return
+	standingChanged := m.setStanding(q, t)
+	if standingChanged || closed != wasClosed {
+		m.updateShares(t)
 	}
-	m.updateShares(t)
-	if !closed && t.pending > 0 {
+	if wasClosed && !closed && t.pending > 0 {
 		m.announce(q)
 	}
 }

@@ -90,11 +90,20 @@ func (t *fairKey) currentLoad(q *queue) uint32 {
 
 // updateStanding must follow every change to a key's weight, its running tasks or whether it is active.
 func (m *Machine) updateStanding(q *queue, t *fairKey) {
+	changed := m.setStanding(q, t)
+	if changed {
+		m.updateShares(t)
+	}
+}
+
+// setStanding is updateStanding for a caller that updates the key's shares itself. It reports
+// whether they may need it.
+func (m *Machine) setStanding(q *queue, t *fairKey) bool {
 	was := t.activeWeight != 0
 	is := t.isActive(q)
 	switch {
 	case !was && !is:
-		return
+		return false
 	case m.loading: // the state file says which keys are active
 	case was && is:
 		q.clock.setWeight(t, t.weight)
@@ -108,7 +117,7 @@ func (m *Machine) updateStanding(q *queue, t *fairKey) {
 		m.touchFairKey(t)
 	}
 	t.load = t.currentLoad(q)
-	m.updateShares(t)
+	return true
 }
 
 // chargeSlotTime charges the lease of a running task to its fair key. The caller must then vacate the slot, which updates the standing.

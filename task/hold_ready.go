@@ -28,8 +28,8 @@ func (t *fairKey) markHeld(m *Machine, q *queue, held bool) {
 			q.heldTasks += tasks
 		}
 	}
+	m.setStanding(q, t)
 	m.updateShares(t)
-	m.updateStanding(q, t)
 	m.dropFairKeyIfUnused(t)
 }
 

@@ -212,18 +212,15 @@ func (m *Machine) resumeAnswered(s slot, r *record, timedOut bool) {
 
 // resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise updates its reason and timer.
 func (m *Machine) resumeIfReady(s slot, r *record) {
-	if !m.isSuspended(r) {
-		return
-	}
-	j := m.journalOf(r)
-	if j.get(journalRemaining) == 0 {
+	switch {
+	case m.isWaitOver(r):
 		m.toPending(s, r)
-		return
+	case m.isSuspended(r):
+		m.touch(s, r)
+		x := m.tasks.extend(r)
+		x.reason, x.at = m.journalOf(r).waitsFor()
+		m.timers.set(s, m.tasks.deadline(r))
 	}
-	m.touch(s, r)
-	x := m.tasks.extend(r)
-	x.reason, x.at = j.waitsFor()
-	m.timers.set(s, m.tasks.deadline(r))
 }
 
 // rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits for no sleep is refused, unless c.KeepTime
