@@ -1,25 +1,37 @@
 package task
 
-// Holds and key limits are the controls of a queue. This file accounts for their memory, which counts toward the Footprint and
-// the quotas. A queue with controls is not idle, but the sizes never affect Apply.
+// Holds and key limits are the controls of a queue. This file accounts for their memory, which
+// counts toward the Footprint and the quotas. A queue with controls is not idle, but the sizes
+// never affect Apply.
+//
+// Invariant: queue.controlBytes is the sum of the footprints of the queue's controls, and
+// Machine.controlBytes is the sum over all queues.
 
-// Heap bytes per control, without its strings and its fair key.
+// Estimated heap bytes per control, without its strings and its fair key.
 const (
-	holdFootprint      = 240
+	// holdFootprint is 128 bytes for the record, and an allowance for its entries in holdTable and
+	// queue.holds.
+	holdFootprint = 240
+	// keyLimitsFootprint is 32 bytes for the KeyLimits, and an allowance for the entry in
+	// queue.limitedKeys.
 	keyLimitsFootprint = 48
 )
 
+// footprint estimates the memory of a hold in bytes.
 func (h *ActiveHold) footprint() int {
-	n := holdFootprint + len(h.Target.Name) + len(h.Reason) + len(h.SetBy)
+	size := holdFootprint + len(h.Target.Name) + len(h.Reason) + len(h.SetBy)
 	if h.Target.Scope == HoldKey {
-		n += fairKeyFootprint + len(h.Target.Name)
+		// The hold keeps its fair key in memory, which has its own copy of the name.
+		size += fairKeyFootprint + len(h.Target.Name)
 	}
-	return n
+	return size
 }
 
+// limitedKeyFootprint estimates the memory of a fair key with its own limits, in bytes.
 func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
 
-// countControl adds to the memory of the queue's controls. The queue may be idle once they are gone.
+// countControl adds to the memory of the queue's controls. The queue may be idle once they are
+// gone.
 func (q *queue) countControl(m *Machine, bytes int) {
 	q.controlBytes += bytes
 	m.controlBytes += bytes
@@ -43,34 +55,42 @@ type control interface {
 	growth(m *Machine) (queue string, bytes int)
 }
 
-func (c *HoldTasks) growth(m *Machine) (queue string, bytes int) {
-	if q := m.queueNames[c.Queue]; q == nil || q.holds.get(c.Target) == nil {
-		h := c.hold(m.now)
-		bytes = h.footprint()
+func (c *HoldTasks) growth(m *Machine) (queueName string, bytes int) {
+	queue := m.queueNames[c.Queue]
+	exists := queue != nil && queue.holds.get(c.Target) != nil
+	if exists {
+		return c.Queue, 0
 	}
-	return c.Queue, bytes
+	requested := c.hold(m.now)
+	return c.Queue, requested.footprint()
 }
 
-func (c *SetKeyLimits) growth(m *Machine) (queue string, bytes int) {
-	q := m.queueNames[c.Queue]
+func (c *SetKeyLimits) growth(m *Machine) (queueName string, bytes int) {
+	queue := m.queueNames[c.Queue]
 	for i := range c.Keys {
-		if k := &c.Keys[i]; k.apply(KeyLimits{}) != (KeyLimits{}) && (q == nil || q.limitedKeys.get(k.Key) == nil) {
-			bytes += limitedKeyFootprint(k.Key)
+		change := &c.Keys[i]
+		setsLimit := change.apply(KeyLimits{}) != KeyLimits{}
+		exists := queue != nil && queue.limitedKeys.get(change.Key) != nil
+		if setsLimit && !exists {
+			bytes += limitedKeyFootprint(change.Key)
 		}
 	}
 	return c.Queue, bytes
 }
 
-func (w *needWalk) controls(c control, kind NeedKind) {
-	queue, bytes := c.growth(w.m)
-	d := w.ofQueue(queue)
-	d.Kind, d.Adds.MemoryBytes = kind, uint64(bytes)
-	w.yield(d)
+// controls yields the memory that a command would add to the quotas of its queue.
+func (w *needWalk) controls(command control, kind NeedKind) {
+	queue, bytes := command.growth(w.m)
+	need := w.ofQueue(queue)
+	need.Kind = kind
+	need.Adds.MemoryBytes = uint64(bytes)
+	w.yield(need)
 }
 
-// AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on Footprint.Controls. A command that only
-// changes or removes controls is always admitted. Holds are needed in an incident, so key limits cannot use up their room: they may exceed
-// the limit by a quarter, and the one hold on a whole queue is always admitted.
+// AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on
+// Footprint.Controls. A command that only changes or removes controls is always admitted. Holds are
+// needed in an incident, so key limits cannot use up their room: they may exceed the limit by a
+// quarter, and the one hold on a whole queue is always admitted.
 func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
 	creator, ok := c.(control)
 	if !ok {
@@ -82,14 +102,21 @@ func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
 		}
 		limit += limit / 4
 	}
-	if _, grows := creator.growth(m); grows == 0 || uint64(m.controlBytes) < limit {
+
+	_, growth := creator.growth(m)
+	if growth == 0 || uint64(m.controlBytes) < limit {
 		return true
 	}
-	held := 0
-	for q := range m.allQueues() {
-		if q.controlBytes > 0 && team.Covers(q.name) {
-			held += q.controlBytes
+
+	// Beyond the limit, a reserve is left for the teams that use little; see MayTake.
+	if team == "" {
+		return false
+	}
+	teamBytes := 0
+	for queue := range m.allQueues() {
+		if queue.controlBytes > 0 && team.Covers(queue.name) {
+			teamBytes += queue.controlBytes
 		}
 	}
-	return team != "" && MayTake(held, m.controlBytes, int(limit))
+	return MayTake(teamBytes, m.controlBytes, int(limit))
 }

@@ -2,9 +2,15 @@ package task
 
 import (
 	"hash/crc32"
+	"math"
 	"slices"
 )
 
+// This file creates tasks. Enqueue.apply deduplicates a retried request, acceptFor decides whether
+// each task may be created, and create builds it. Schedules, workflows, batches and durable steps
+// also create their tasks through acceptFor.
+
+// castagnoli is the table of CRC-32C, the checksum of payloads and journal values.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (*Enqueue) opcode() opcode      { return opEnqueue }
@@ -20,9 +26,9 @@ func (c *Enqueue) level() uint32 {
 
 func (c *Enqueue) needs(w *needWalk) {
 	for i := range c.Tasks {
-		d := w.newTask(&c.Tasks[i])
-		d.separate = true
-		w.yield(d)
+		need := w.newTask(&c.Tasks[i])
+		need.separate = true // a quota can refuse this task and admit the others
+		w.yield(need)
 	}
 }
 
@@ -35,30 +41,39 @@ func (c *Enqueue) isPredictable(m *Machine) bool {
 	return c.Producer == 0 || m.producers[c.Producer] != nil
 }
 
-// apply accepts or refuses each task of a command, once per (producer, sequence, part). If any parent must be resolved again, the whole
-// command is refused before a task is created or a response is recorded.
+// apply accepts or refuses each task of a command, once per (producer, sequence, part). If any
+// parent must be resolved again, the whole command is refused before a task is created or a
+// response is recorded.
 func (c *Enqueue) apply(m *Machine) Result {
-	var p *producer
+	var sender *producer
 	if c.Producer != 0 {
-		if p = m.producers[c.Producer]; p == nil || !m.claimProducer(p, c.Owner) {
+		sender = m.producers[c.Producer]
+		if sender == nil {
+			// Without the producer's responses, a retry would look like a new request.
 			return Result{Code: UnknownProducer}
 		}
-		defer m.touchProducer(p)
-		if resp, known := p.replay(c); known {
-			return resp
+		claimed := m.claimProducer(sender, c.Owner)
+		if !claimed {
+			return Result{Code: UnknownProducer}
+		}
+		defer m.touchProducer(sender)
+		if recorded, known := sender.replay(c); known {
+			return recorded
 		}
 	}
+
 	for i := range c.Tasks {
 		if _, code := m.resolveParents(&c.Tasks[i]); code == ResolveAgain {
 			return Result{Code: ResolveAgain}
 		}
 	}
+
 	items := m.acceptAll(c.Tasks)
 	if c.Digest != 0 && len(items) > 0 {
-		items[0].Other = c.Digest
+		items[0].Other = c.Digest // recorded with the response, so that a retry returns it too
 	}
-	if p != nil {
-		p.recordResponse(c, items)
+	if sender != nil {
+		sender.recordResponse(c, items)
 	}
 	return Result{Items: items}
 }
@@ -72,190 +87,238 @@ func (m *Machine) acceptAll(tasks []NewTask) []Item {
 }
 
 // accept creates one task, or returns the reason for refusing it.
-func (m *Machine) accept(t *NewTask) Item { return m.acceptFor(t, source{}) }
+func (m *Machine) accept(task *NewTask) Item { return m.acceptFor(task, source{}) }
 
-// source identifies the schedule tick or workflow that creates a task. It is zero for a plain enqueue.
+// source identifies the schedule tick or workflow that creates a task. It is zero for a plain
+// enqueue.
 type source struct {
 	tick     tickRef   // zero unless a schedule creates the task
 	workflow *workflow // may be nil
 }
 
 // acceptFor is accept for a task with a source.
-func (m *Machine) acceptFor(t *NewTask, by source) Item {
-	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) {
+func (m *Machine) acceptFor(task *NewTask, by source) Item {
+	if len(task.Payload) > maxPayload || !task.validSteps(&m.bounds) {
 		return Item{Code: Invalid}
 	}
-	if t.Queue == refusedQueue && m.level >= LevelQuotas {
+	if task.Queue == refusedQueue && m.level >= LevelQuotas {
+		// The leader has proposed this placeholder for a task that a quota refuses.
 		return Item{Code: QuotaExceeded}
 	}
-	q, code := m.queueFor(t.Queue)
+
+	queue, code := m.queueFor(task.Queue)
 	if code != OK {
 		return Item{Code: code}
 	}
-	if q.mode == QueueDraining {
+	if queue.mode == QueueDraining {
 		return Item{Code: Draining}
 	}
-	if code := m.admitToBatch(t); code != OK {
+	if code := m.admitToBatch(task); code != OK {
 		return Item{Code: code}
 	}
-	deps, code := m.resolveParents(t)
+	deps, code := m.resolveParents(task)
 	if code != OK {
 		return Item{Code: code}
 	}
-	key := uniqueKey{}
-	if t.UniqueKey == "" {
-		if !q.admits(len(t.Payload), nil) {
+
+	if task.UniqueKey == "" {
+		if !queue.admits(len(task.Payload), nil) {
 			return Item{Code: QueueFull}
 		}
-	} else {
-		key = makeUniqueKey(q.number, t.UniqueKey)
-		if t.Batch != 0 && !m.mayJoinBatch(key, t.UniqueMode) {
-			return Item{Code: TooManyBatches}
-		}
-		if resp, free := m.resolveUniqueKey(q, key, t, deps.waits); !free {
-			return m.joinBatch(t.Batch, resp)
-		}
+		return m.create(queue, task, uniqueKey{}, &deps, by)
 	}
-	return m.create(q, t, key, &deps, by)
+
+	// The unique key comes last. Resolving it can cancel its holder, and after that nothing may
+	// refuse the new task.
+	key := makeUniqueKey(queue.number, task.UniqueKey)
+	if task.Batch != 0 && !m.mayJoinBatch(key, task.UniqueMode) {
+		return Item{Code: TooManyBatches}
+	}
+	resp, free := m.resolveUniqueKey(queue, key, task, deps.waits)
+	if !free {
+		return m.joinBatch(task.Batch, resp)
+	}
+	return m.create(queue, task, key, &deps, by)
 }
 
-// resolveUniqueKey applies t's unique mode, which may debounce or cancel the key's current holder. It returns true if t can be created: the
-// key is available and the queue has space. Otherwise it returns the response for t.
-func (m *Machine) resolveUniqueKey(q *queue, key uniqueKey, t *NewTask, waits []ID) (resp Item, free bool) {
+// resolveUniqueKey applies a new task's unique mode, which may debounce or cancel the key's current
+// holder. It returns true if the task can be created: the key is available and the queue has space.
+// Otherwise it returns the response for the task.
+func (m *Machine) resolveUniqueKey(
+	queue *queue, key uniqueKey, task *NewTask, waits []ID,
+) (resp Item, free bool) {
 	m.sweepHolder(key, waits)
-	if t.UniqueMode == UniqueDebounce {
-		if resp, done := m.debounce(q, key, t); done {
+	if task.UniqueMode == UniqueDebounce {
+		resp, done := m.debounce(queue, key, task)
+		if done {
 			return resp, false
 		}
 	}
-	resp, victim, free := m.claim(key, t.UniqueMode)
-	if !free && !m.isRerun(key, t) {
+
+	resp, holderSlot, free := m.claim(key, task.UniqueMode)
+	if !free && !m.isRerun(key, task) {
 		return resp, false
 	}
-	if victim == 0 {
-		return Item{Code: QueueFull}, q.admits(len(t.Payload), nil)
-	}
-	r := m.tasks.at(victim)
-	switch {
-	case m.yieldsKey(r, t):
-		if !q.admits(len(t.Payload), nil) {
+	if holderSlot == 0 {
+		if !queue.admits(len(task.Payload), nil) {
 			return Item{Code: QueueFull}, false
 		}
-		m.touch(victim, r)
-		m.tasks.setUnique(r, false)
-	case slices.Contains(waits, r.id): // a task cannot depend on the task that it replaces
-		return Item{ID: r.id, Code: DependencyFailed}, false
-	case !q.admits(len(t.Payload), r):
-		return Item{Code: QueueFull}, false
-	default:
-		m.toFinished(victim, r, Cancelled, ReasonReplaced, nil)
+		return Item{}, true
 	}
+
+	holder := m.tasks.at(holderSlot)
+	if m.yieldsKey(holder, task) {
+		// The holder continues without the key, so the queue needs space for both tasks.
+		if !queue.admits(len(task.Payload), nil) {
+			return Item{Code: QueueFull}, false
+		}
+		m.touch(holderSlot, holder)
+		m.tasks.setUnique(holder, false)
+		return Item{}, true
+	}
+
+	// The new task replaces the holder. It can use the holder's space, but cannot depend on it.
+	if slices.Contains(waits, holder.id) {
+		return Item{ID: holder.id, Code: DependencyFailed}, false
+	}
+	if !queue.admits(len(task.Payload), holder) {
+		return Item{Code: QueueFull}, false
+	}
+	m.toFinished(holderSlot, holder, Cancelled, ReasonReplaced, nil)
 	return Item{}, true
 }
 
 // create creates a task that has passed all admission checks.
-func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, deps *resolvedParents, by source) Item {
-	s, r := m.tasks.alloc()
-	r.id = m.nextID
+func (m *Machine) create(
+	queue *queue, task *NewTask, key uniqueKey, deps *resolvedParents, by source,
+) Item {
+	slot, rec := m.tasks.alloc()
+	rec.id = m.nextID
 	m.nextID++
-	r.enqueued = m.now
-	shape := shape{queue: q.number, kind: m.kinds.acquire(t.Kind), priority: t.Priority}
-	m.applyLimits(r, &shape, t, &q.settings)
-	m.takePayload(r, t.Payload)
+	rec.enqueued = m.now
+
+	// Copy the task into its record. The command's memory is not valid after this entry.
+	shape := shape{
+		queue:    queue.number,
+		kind:     m.kinds.acquire(task.Kind),
+		priority: task.Priority,
+	}
+	m.applyLimits(rec, &shape, task, &queue.settings)
+	m.takePayload(rec, task.Payload)
 	if deps.notNeeded != 0 {
+		// The task requires the failure of a parent that has completed. It stays blocked until that
+		// parent's cascade reaches it.
 		deps.waits = append(deps.waits, deps.notNeeded)
 	}
-	if !t.isPlain() || len(deps.waits)+len(deps.parents) > 0 || by != (source{}) {
-		shape.keys = m.initCold(r, t, deps, by)
+	hasDependencies := len(deps.waits) > 0 || len(deps.parents) > 0
+	if !task.isPlain() || hasDependencies || by != (source{}) {
+		shape.keys = m.initCold(rec, task, deps, by)
 	}
-	m.tasks.setShape(r, shape)
-	m.adoptSteps(r, t)
-	m.inherit(r, t.Inherits)
-	m.index.put(r.id, s)
-	q.enqueued++
-	q.live[None]++
-	if t.UniqueKey != "" {
-		m.tasks.setUnique(r, true)
-		m.takeKey(q, key, r.id, t.UniqueWindow)
+	m.tasks.setShape(rec, shape)
+	m.adoptSteps(rec, task)
+	m.inherit(rec, task.Inherits)
+
+	// Register it under its ID, queue, unique key and parents.
+	m.index.put(rec.id, slot)
+	queue.enqueued++
+	queue.live[None]++ // transit moves it from None to its first state
+	if task.UniqueKey != "" {
+		m.tasks.setUnique(rec, true)
+		m.takeKey(queue, key, rec.id, task.UniqueWindow)
 	}
-	m.addNewParentRefs(r, t, deps.parents)
-	m.await(r.id, deps.waits)
+	m.addNewParentRefs(rec, task, deps.parents)
+	m.await(rec.id, deps.waits)
 	if deps.notNeeded != 0 {
 		m.cascadeNotNeeded(deps.notNeeded)
 	}
-	if t.Batch != 0 {
-		r.flags |= flagBatch
+	if task.Batch != 0 {
+		rec.flags |= flagBatch
 	}
-	m.setInitialState(s, r, t, len(deps.waits) > 0)
-	return Item{ID: r.id, State: r.state}
+
+	blocked := len(deps.waits) > 0
+	m.setInitialState(slot, rec, task, blocked)
+	return Item{ID: rec.id, State: rec.state}
 }
 
-// initCold stores a new task's cold fields, and returns the number of its dispatch keys.
-func (m *Machine) initCold(r *record, t *NewTask, deps *resolvedParents, by source) (keys uint32) {
-	c := newCold(t, deps)
-	if c.ordered = m.keepsOrder(t); c.ordered {
-		r.flags |= flagOrdered
+// initCold stores a new task's cold fields, and returns the number under which its dispatch keys
+// are interned. The flags let later code ask about these fields without decoding them.
+func (m *Machine) initCold(
+	rec *record, task *NewTask, deps *resolvedParents, by source,
+) (keys uint32) {
+	cold := newCold(task, deps)
+	cold.ordered = m.keepsOrder(task)
+	if cold.ordered {
+		rec.flags |= flagOrdered
 	}
-	if t.Batch != 0 && t.AddedBy.ID != 0 {
-		by.tick = m.tickOfAdder(t)
+	if task.Batch != 0 && task.AddedBy.ID != 0 {
+		by.tick = m.tickOfAdder(task)
 	}
 	if by.tick.schedule != "" {
-		c.tick = by.tick
-		r.flags |= flagScheduled
+		cold.tick = by.tick
+		rec.flags |= flagScheduled
 	}
 	if w := by.workflow; w != nil {
-		c.workflow, c.ref = w.id, t.Ref
-		r.flags |= flagMember
+		cold.workflow = w.id
+		cold.ref = task.Ref
+		rec.flags |= flagMember
 	}
-	m.setCold(r, c)
-	return m.dispatchKeys.acquire(m.dispatchKeysOf(&c), &m.requirements)
+	m.setCold(rec, cold)
+	return m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)
 }
 
-// keepsOrder reports whether a new task runs in enqueue order within its singleton key. A task with a sticky key cannot, because later
-// tasks may overtake it while it is reserved for a worker.
-func (m *Machine) keepsOrder(t *NewTask) bool {
-	return t.Ordered && t.SingletonKey != "" && t.StickyKey == "" && m.level >= levelOrderedKeys
+// keepsOrder reports whether a new task runs in enqueue order within its singleton key. A task with
+// a sticky key cannot, because later tasks may overtake it while it is reserved for a worker.
+func (m *Machine) keepsOrder(task *NewTask) bool {
+	canOrder := task.SingletonKey != "" && task.StickyKey == ""
+	return task.Ordered && canOrder && m.level >= levelOrderedKeys
 }
 
-// isPlain reports whether t needs no cold fields.
+// isPlain reports whether the task needs no cold fields.
 func (t *NewTask) isPlain() bool {
 	return t.presence()&^(hasRunAt|hasLimits|hasTimes) == 0 && t.callbackOf == 0
 }
 
 // setInitialState makes a new task blocked, scheduled or pending.
-func (m *Machine) setInitialState(s slot, r *record, t *NewTask, blocked bool) {
-	at := t.runAt(m.now)
+func (m *Machine) setInitialState(slot slot, rec *record, task *NewTask, blocked bool) {
+	at := task.runAt(m.now)
 	if at > m.now {
-		m.noteBasis(r, t.Delay, basisEnqueue)
+		m.noteBasis(rec, task.Delay, basisEnqueue)
 	}
 	if blocked {
-		m.tasks.setAt(r, at) // the task's run time once it is unblocked
-		m.transit(s, r, Blocked)
+		m.tasks.setAt(rec, at) // the task's run time once it is unblocked
+		m.transit(slot, rec, Blocked)
 		return
 	}
-	if t.SpawnedBy != 0 && t.SpawnedBy == t.AddedBy.ID { // a new child, and not the rerun of one
-		m.toBegunAt(s, r, at)
+
+	// The rerun of a child has the same parent, but is not added under that parent's lease.
+	isNewChild := task.SpawnedBy != 0 && task.SpawnedBy == task.AddedBy.ID
+	if isNewChild {
+		m.toBegunAt(slot, rec, at)
 		return
 	}
-	m.toScheduled(s, r, at)
+	m.toScheduled(slot, rec, at)
 }
 
-// applyLimits sets a task's limits from its own options, the queue's settings or the built-in defaults, in that order.
-func (m *Machine) applyLimits(r *record, s *shape, t *NewTask, q *QueueSettings) {
-	s.maxAttempts = first(t.MaxAttempts, q.MaxAttempts, defaultMaxAttempts)
-	s.maxDeaths = first(t.MaxWorkerDeaths, q.MaxWorkerDeaths, defaultMaxWorkerDeaths)
-	if timeout := first(t.Timeout, q.Timeout); timeout > 0 {
-		s.timeout = uint64(max(timeout/1000, 1))
+// applyLimits sets a task's limits from its own options, the queue's settings or the built-in
+// defaults, in that order.
+func (m *Machine) applyLimits(rec *record, shape *shape, task *NewTask, settings *QueueSettings) {
+	shape.maxAttempts = first(task.MaxAttempts, settings.MaxAttempts, defaultMaxAttempts)
+	shape.maxDeaths = first(task.MaxWorkerDeaths, settings.MaxWorkerDeaths, defaultMaxWorkerDeaths)
+
+	if timeout := first(task.Timeout, settings.Timeout); timeout > 0 {
+		// Timeouts are stored in milliseconds. A shorter one must not become 0, which means none.
+		shape.timeout = uint64(max(timeout/millisecond, 1))
 		if m.level < levelLongTimeouts {
-			s.timeout = min(s.timeout, 1<<32-1)
+			shape.timeout = min(shape.timeout, math.MaxUint32)
 		}
 	}
-	if ttl := first(t.TTL, q.TTL); ttl > 0 {
+
+	if ttl := first(task.TTL, settings.TTL); ttl > 0 {
 		from := m.now
 		if m.level >= levelTTLFromRunTime {
-			from = max(from, t.runAt(m.now))
+			from = max(from, task.runAt(m.now))
 		}
-		m.tasks.extend(r).expires = after(from, ttl)
+		m.tasks.extend(rec).expires = after(from, ttl)
 	}
 }
 
@@ -278,39 +341,47 @@ func (t *NewTask) runAt(now Time) Time {
 	return t.RunAt
 }
 
-// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL counts from at, the new run time. It must be
-// called before the task's run time is changed.
-func (m *Machine) moveExpiry(r *record, at Time) {
-	from, x := m.now, m.tasks.extra(r)
-	if r.state == Scheduled || r.state == Blocked {
-		from = max(from, x.at)
+// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL
+// counts from at, the new run time. It must be called before the task's run time is changed.
+func (m *Machine) moveExpiry(rec *record, at Time) {
+	from := m.now
+	extra := m.tasks.extra(rec)
+	if rec.state == Scheduled || rec.state == Blocked {
+		from = max(from, extra.at)
 	}
-	if m.level >= levelTTLFromRunTime && x.expires > from && x.token == 0 {
-		m.tasks.extend(r).expires = after(max(m.now, at), x.expires-from)
+	neverLeased := extra.token == 0
+	if m.level >= levelTTLFromRunTime && extra.expires > from && neverLeased {
+		remaining := extra.expires - from
+		m.tasks.extend(rec).expires = after(max(m.now, at), remaining)
 	}
 }
 
 // replacePayload replaces the payload of a waiting task or dead letter.
-func (m *Machine) replacePayload(q *queue, r *record, payload []byte) {
-	if countsForQuota(r.state) {
-		q.bytes += uint64(len(payload)) - uint64(r.payloadLen)
-		m.recheckWaiters(q)
+func (m *Machine) replacePayload(queue *queue, rec *record, payload []byte) {
+	if countsForQuota(rec.state) {
+		queue.bytes += uint64(len(payload)) - uint64(rec.payloadLen)
+		m.recheckWaiters(queue)
 	}
-	if r.payload != 0 {
-		m.resident -= int(r.payloadLen)
-		m.arena.release(r.payload)
+
+	if rec.payload != 0 {
+		m.resident -= int(rec.payloadLen)
+		m.arena.release(rec.payload)
 	}
-	r.payload, r.payloadLen, r.payloadSum = 0, 0, 0
-	r.flags &^= flagPayloadOnDisk // the state file has the old payload
-	m.takePayload(r, payload)
+	rec.payload = 0
+	rec.payloadLen = 0
+	rec.payloadSum = 0
+	rec.flags &^= flagPayloadOnDisk // the state file has the old payload
+
+	m.takePayload(rec, payload)
 	m.dirty.bytes += len(payload)
 }
 
 // takePayload stores a copy of payload for a task that has none.
-func (m *Machine) takePayload(r *record, payload []byte) {
+func (m *Machine) takePayload(rec *record, payload []byte) {
 	if n := len(payload); n > 0 {
-		r.payload, r.payloadLen = m.arena.put(payload), uint32(n)
-		r.payloadSum = crc32.Checksum(payload, castagnoli)
+		rec.payload = m.arena.put(payload)
+		rec.payloadLen = uint32(n)
+		rec.payloadSum = crc32.Checksum(payload, castagnoli)
 		m.resident += n
 	}
 }

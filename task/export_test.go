@@ -7,20 +7,38 @@ import (
 	"unsafe"
 )
 
-// Tighten lowers the limits on work per command, so that work is nearly always left for the next Tick.
+// Tighten lowers the limits on work per command, so that work is nearly always left for the next
+// Tick.
 func (m *Machine) Tighten() {
-	m.bounds = bounds{transitions: 5, callbacks: 2, scan: 4, requests: 1, queues: maxQueues, documents: 3, documentBytes: 40, audits: 3, auditBytes: 400}
-	m.bounds.producers, m.bounds.finished, m.bounds.finishedBytes, m.bounds.heldBytes = 2, 1, batchBaseSize+100, 100
+	m.bounds = bounds{
+		transitions:   5,
+		callbacks:     2,
+		scan:          4,
+		requests:      1,
+		queues:        maxQueues,
+		documents:     3,
+		documentBytes: 40,
+		audits:        3,
+		auditBytes:    400,
+	}
+	m.bounds.producers = 2
+	m.bounds.finished = 1
+	m.bounds.finishedBytes = batchBaseSize + 100
+	m.bounds.heldBytes = 100
 	m.TightenJournals(8, 2000)
 }
 
 // TightenEviction limits the number of producers, finished workflows and finished batches.
-func (m *Machine) TightenEviction(limit int) { m.bounds.producers, m.bounds.finished = limit, limit }
+func (m *Machine) TightenEviction(limit int) {
+	m.bounds.producers = limit
+	m.bounds.finished = limit
+}
 
 // TightenHeldBytes limits how far batches extend a history.
 func (m *Machine) TightenHeldBytes(limit uint64) { m.bounds.heldBytes = limit }
 
-// IndexEntries counts the entries of the structures that must not grow with the amount of past work.
+// IndexEntries counts the entries of the structures that must not grow with the amount of past
+// work.
 func (m *Machine) IndexEntries() int {
 	n := len(m.alarms) + len(m.workflows.order) + len(m.batches.order) + len(m.batches.byCallback)
 	for q := range m.allQueues() {
@@ -43,10 +61,14 @@ func (m *Machine) LeaseCandidates() (n int) {
 	return n
 }
 
-// Parts returns one labelled line for each input of the state hash, so that a test can show where two machines differ.
+// Parts returns one labelled line for each input of the state hash, so that a test can show where
+// two machines differ.
 func (m *Machine) Parts() []string {
 	var parts []string
-	add := func(what string, id any, b []byte) { parts = append(parts, fmt.Sprintf("%s %v: %x", what, id, b)) }
+	add := func(what string, id any, b []byte) {
+		parts = append(parts, fmt.Sprintf("%s %v: %x", what, id, b))
+	}
+
 	add("counters", "", m.appendMeta(nil))
 	for q := range m.allQueues() {
 		add("queue", q.name, q.append(nil))
@@ -100,8 +122,8 @@ func (m *Machine) Parts() []string {
 	return parts
 }
 
-// Stored returns the records that the state file must contain, excluding payloads and history. Each is freshly encoded, in a line that
-// starts with its kind and key or its task ID.
+// Stored returns the records that the state file must contain, excluding payloads and history. Each
+// is freshly encoded, in a line that starts with its kind and key or its task ID.
 func (m *Machine) Stored() []string {
 	var all []string
 	add := func(kind Kind, key, value []byte) {
@@ -110,11 +132,13 @@ func (m *Machine) Stored() []string {
 		}
 	}
 	record := func(k recordKey) { add(k.kind, k.append(nil), m.appendRecord(nil, k)) }
+	// Encoding these kinds clears their dirty flag, which the next checkpoint still needs.
 	flagged := func(k Kind, id uint64, dirty *bool) {
 		was := *dirty
 		record(recordKey{kind: k, id: id})
 		*dirty = was
 	}
+
 	add(KindMeta, []byte{0}, m.appendMeta(nil))
 	m.index.between(0, 0, false, func(id ID, s slot) bool {
 		for _, e := range m.journalOf(m.tasks.at(s)).all() {
@@ -135,7 +159,8 @@ func (m *Machine) Stored() []string {
 		flagged(KindProducer, id, &p.dirty)
 	}
 	for i := range m.requests.entries.len() {
-		add(KindRequest, requestKey(m.requests.first+uint64(i)), m.requests.entries.at(i).append(nil))
+		key := requestKey(m.requests.first + uint64(i))
+		add(KindRequest, key, m.requests.entries.at(i).append(nil))
 	}
 	for key := range m.unique {
 		record(recordKey{kind: KindUnique, key: key})
@@ -179,7 +204,8 @@ func (m *Machine) Stored() []string {
 		add(r.Kind, r.Key, r.Value)
 	}
 	m.index.after(0, func(s slot) bool {
-		all = append(all, fmt.Sprintf("task %d: %x", m.tasks.at(s).id, m.appendTask(nil, m.tasks.at(s))))
+		rec := m.tasks.at(s)
+		all = append(all, fmt.Sprintf("task %d: %x", rec.id, m.appendTask(nil, rec)))
 		return true
 	})
 	slices.Sort(all)
@@ -188,13 +214,15 @@ func (m *Machine) Stored() []string {
 
 // TightenJournals limits the entries and the bytes of values of each journal.
 func (m *Machine) TightenJournals(entries, valueBytes int) {
-	m.bounds.journalEntries, m.bounds.journalValueBytes = entries, valueBytes
+	m.bounds.journalEntries = entries
+	m.bounds.journalValueBytes = valueBytes
 }
 
 // TightenAudit limits the number of audit records.
 func (m *Machine) TightenAudit(records int) { m.bounds.audits = records }
 
-// EmptyCommands returns the command that the decoder creates for each opcode, starting with opcode 1.
+// EmptyCommands returns the command that the decoder creates for each opcode, starting with opcode
+// 1.
 func EmptyCommands() (all []Command) {
 	for op := opcode(1); op < opcodeEnd; op++ {
 		all = append(all, newCommand(op))
@@ -227,4 +255,7 @@ func (p *JournalPage) String() string {
 }
 
 // DropEncodedJournal removes what ReadJournal reads.
-func (t *Task) DropEncodedJournal() { t.journal, t.steps = nil, nil }
+func (t *Task) DropEncodedJournal() {
+	t.journal = nil
+	t.steps = nil
+}

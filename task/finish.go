@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
-	"slices"
 )
+
+// This file ends attempts, by a worker's outcome or by a timeout, and computes the backoff before
+// the next one. It also records the progress that a running attempt reports.
 
 func (*Finish) opcode() opcode    { return opFinish }
 func (*Finish) creates() creation { return creation{} }
@@ -20,11 +22,17 @@ func (c *Finish) level() uint32 {
 }
 
 func (c *Finish) isPredictable(m *Machine) bool {
-	return !slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return !m.isIndependent(o.ID) })
+	for i := range c.Outcomes {
+		if !m.isIndependent(c.Outcomes[i].ID) {
+			return false
+		}
+	}
+	return true
 }
 
-// apply records the outcomes of attempts. An outcome is accepted only with the current lease's token, and therefore only once. A duplicate
-// gets StaleToken or, if the task has finished, NotLive, in which case the proposer finds the recorded outcome in the history by its token.
+// apply records the outcomes of attempts. An outcome is accepted only with the current lease's
+// token, and therefore only once. A duplicate gets StaleToken or, if the task has finished,
+// NotLive, in which case the proposer finds the recorded outcome in the history by its token.
 func (c *Finish) apply(m *Machine) Result {
 	items := make([]Item, len(c.Outcomes))
 	for i := range c.Outcomes {
@@ -33,227 +41,313 @@ func (c *Finish) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-func (m *Machine) finishOne(o *Outcome) Item {
-	s := m.index.get(o.ID)
-	if s == 0 {
-		return Item{ID: o.ID, Code: NotLive}
+// finishOne applies the outcome of one attempt, and returns the task's new state in an Item.
+func (m *Machine) finishOne(outcome *Outcome) Item {
+	slot := m.index.get(outcome.ID)
+	if slot == 0 {
+		return Item{ID: outcome.ID, Code: NotLive}
 	}
-	r := m.tasks.at(s)
-	if !m.heldUnder(r, o.Token) || (o.Session != 0 && m.sessions.all[r.owner].id != o.Session) {
-		return Item{ID: o.ID, Code: StaleToken, State: r.state}
+	rec := m.tasks.at(slot)
+	if !m.heldUnder(rec, outcome.Token) || m.namesOtherSession(rec, outcome) {
+		return Item{ID: outcome.ID, Code: StaleToken, State: rec.state}
 	}
-	if o.Kind == OutcomeUnstarted && !m.canUndo(r, o) {
-		plain := *o
-		plain.Kind = OutcomeRelease
-		o = &plain
+
+	// A lease that cannot be undone is released. The command itself must not change.
+	if outcome.Kind == OutcomeUnstarted && !m.canUndo(rec, outcome) {
+		release := *outcome
+		release.Kind = OutcomeRelease
+		outcome = &release
 	}
-	if o.UsedSteps && o.Kind != OutcomeComplete {
-		m.noteSteps(s, r)
+
+	// Record what the worker has reported besides the outcome.
+	if outcome.UsedSteps && outcome.Kind != OutcomeComplete {
+		m.noteSteps(slot, rec)
 	}
-	m.noteUnreached(s, r, o)
-	m.noteMissedSteps(s, r, o)
-	if o.holdsKey(m.level) {
-		o.holdKey(m, r)
+	m.noteUnreached(slot, rec, outcome)
+	m.noteMissedSteps(slot, rec, outcome)
+	if outcome.holdsKey(m.level) {
+		outcome.holdKey(m, rec)
 	}
-	if o.Kind == OutcomeFail {
-		if wait := m.quotaSnooze(r); wait > 0 {
-			o = &Outcome{ID: o.ID, Kind: OutcomeSnooze, Delay: max(o.Delay, wait), Revoke: o.Revoke}
+
+	// If a quota has delayed the attempt, its failure does not count.
+	if outcome.Kind == OutcomeFail {
+		if wait := m.quotaSnooze(rec); wait > 0 {
+			outcome = &Outcome{
+				ID:     outcome.ID,
+				Kind:   OutcomeSnooze,
+				Delay:  max(outcome.Delay, wait),
+				Revoke: outcome.Revoke,
+			}
 		}
 	}
-	if o.Revoke != NotRevoked && o.Kind != OutcomeComplete {
-		m.revoke(r, o.Revoke)
-		m.confirmStepFailures(s, r)
+
+	if outcome.Kind != OutcomeComplete {
+		if outcome.Revoke != NotRevoked {
+			m.revoke(rec, outcome.Revoke)
+			m.confirmStepFailures(slot, rec)
+		}
+		cancelled := m.cancelIfRequested(slot, rec, outcome.Kind)
+		if cancelled {
+			return Item{ID: outcome.ID, State: Cancelled}
+		}
 	}
-	givesUp := o.Kind == OutcomeFail || o.Kind == OutcomeFailPermanent || o.Kind == OutcomeSnooze
-	if o.Kind != OutcomeComplete && m.cancelIfStopping(s, r) ||
-		givesUp && m.cancelIfUncompensated(s, r, o.Kind == OutcomeFailPermanent || o.Kind == OutcomeFail && m.isLastAttempt(r)) {
-		return Item{ID: o.ID, State: Cancelled}
+
+	state := m.applyOutcome(slot, rec, outcome)
+	return Item{ID: outcome.ID, State: state}
+}
+
+// namesOtherSession reports whether an outcome names a session, and another one runs the task.
+func (m *Machine) namesOtherSession(rec *record, outcome *Outcome) bool {
+	return outcome.Session != 0 && outcome.Session != m.sessions.all[rec.owner].id
+}
+
+// cancelIfRequested carries out a cancellation that has waited for the end of an unsuccessful
+// attempt, and reports whether it did.
+func (m *Machine) cancelIfRequested(slot slot, rec *record, kind OutcomeKind) bool {
+	cancelled := m.cancelIfStopping(slot, rec)
+	if cancelled {
+		return true
 	}
-	switch o.Kind {
-	case OutcomeComplete:
-		m.sessions.all[r.owner].outcomes.Completed++
-		return Item{ID: o.ID, State: m.complete(s, r, o.Data)}
+
+	var final bool // no retry would follow
+	switch kind {
 	case OutcomeFail:
-		m.reopenSteps(s, r, markByRetry)
-		m.fail(s, r, CauseFailed, string(o.Data), o.Delay)
+		final = m.isLastAttempt(rec)
 	case OutcomeFailPermanent:
-		m.fail(s, r, CausePermanent, string(o.Data), 0)
+		final = true
 	case OutcomeSnooze:
-		if o.holdsKey(m.level) {
-			m.waitForHold(s, r)
+		final = false
+	default: // the handler has not given up
+		return false
+	}
+	return m.cancelIfUncompensated(slot, rec, final)
+}
+
+// applyOutcome makes the transition that an accepted outcome asks for, and returns the new state.
+func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
+	switch outcome.Kind {
+	case OutcomeComplete:
+		m.sessions.all[rec.owner].outcomes.Completed++
+		return m.complete(slot, rec, outcome.Data)
+	case OutcomeFail:
+		m.reopenSteps(slot, rec, markByRetry)
+		m.fail(slot, rec, CauseFailed, string(outcome.Data), outcome.Delay)
+	case OutcomeFailPermanent:
+		m.fail(slot, rec, CausePermanent, string(outcome.Data), 0)
+	case OutcomeSnooze:
+		if outcome.holdsKey(m.level) {
+			m.waitForHold(slot, rec)
 		} else {
-			m.snooze(s, r, o.Delay)
+			m.snooze(slot, rec, outcome.Delay)
 		}
 	case OutcomeRelease:
-		m.requeue(s, r)
+		m.requeue(slot, rec)
 	case OutcomeUnstarted:
-		return Item{ID: o.ID, State: m.undoLease(s, r)}
+		return m.undoLease(slot, rec)
 	case OutcomeLost:
-		m.loseLease(s, r)
+		m.loseLease(slot, rec)
 	case OutcomeSuspend:
-		m.noteRecovery(r)
-		m.suspendTask(s, r, o)
+		m.noteRecovery(rec)
+		m.suspendTask(slot, rec, outcome)
 	case OutcomeCrash:
-		m.workerDied(s, r, m.sessions.all[r.owner].worker, string(o.Data))
+		m.workerDied(slot, rec, m.sessions.all[rec.owner].worker, string(outcome.Data))
 	}
-	return Item{ID: o.ID, State: r.state}
+	return rec.state
 }
 
 // complete ends the attempt of a handler that has returned, and returns the task's new state.
-func (m *Machine) complete(s slot, r *record, result []byte) State {
-	if r.flags&flagJournal != 0 && m.level >= LevelStepRules {
-		if c := m.stepStateOf(r).cancel; c.Delivered != 0 {
-			m.endCompensated(s, r, c)
+func (m *Machine) complete(slot slot, rec *record, result []byte) State {
+	if rec.flags&flagJournal != 0 && m.level >= LevelStepRules {
+		// A handler that returns after it was told of a cancellation has finished compensating.
+		cancel := m.stepStateOf(rec).cancel
+		if cancel.Delivered != 0 {
+			m.endCompensated(slot, rec, cancel)
 			return Cancelled
 		}
-		if m.keepForMessages(s, r) {
-			return r.state
+		kept := m.keepForMessages(slot, rec)
+		if kept {
+			return rec.state
 		}
 	}
-	m.toFinished(s, r, Completed, NoReason, result)
+	m.toFinished(slot, rec, Completed, NoReason, result)
 	return Completed
 }
 
 // heldUnder reports whether the task is running under the given token.
-func (m *Machine) heldUnder(r *record, token uint64) bool {
-	return r.state == Running && m.tasks.extra(r).token == token
+func (m *Machine) heldUnder(rec *record, token uint64) bool {
+	return rec.state == Running && m.tasks.extra(rec).token == token
 }
 
-func (m *Machine) isLastAttempt(r *record) bool {
-	return int(m.tasks.extra(r).failures)+1 >= int(m.tasks.shape(r).maxAttempts)
+// isLastAttempt reports whether one more failure would exhaust the task's attempts.
+func (m *Machine) isLastAttempt(rec *record) bool {
+	return int(m.tasks.extra(rec).failures)+1 >= int(m.tasks.shape(rec).maxAttempts)
 }
 
-// attemptsLeft returns how many attempts of a running task may still fail, including the current one. It is 0 below levelAttemptsLeft.
-func (m *Machine) attemptsLeft(r *record) uint16 {
+// attemptsLeft returns how many attempts of a running task may still fail, including the current
+// one. It is 0 below levelAttemptsLeft.
+func (m *Machine) attemptsLeft(rec *record) uint16 {
 	switch {
 	case m.level < levelAttemptsLeft:
 		return 0
-	case m.isLastAttempt(r):
+	case m.isLastAttempt(rec):
 		return 1
 	}
-	return m.tasks.shape(r).maxAttempts - m.tasks.extra(r).failures
+	return m.tasks.shape(rec).maxAttempts - m.tasks.extra(rec).failures
 }
 
-// fail records a failed attempt. The task is retried after its backoff, which is at least minDelay, or becomes a dead letter.
-func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
-	worker := m.sessions.all[r.owner].worker
-	m.countFailure(r)
-	m.failCanary(r, canaryAttemptFailed)
-	m.leave(s, r)
-	m.clearLostLeases(r)
-	c, x := m.coldOf(r), m.tasks.extend(r)
-	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
-	m.detailOf(r).trim(&c)
+// fail records a failed attempt. The task is retried after its backoff, which is at least minDelay,
+// or becomes a dead letter.
+func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDelay Duration) {
+	worker := m.sessions.all[rec.owner].worker
+	m.countFailure(rec)
+	m.failCanary(rec, canaryAttemptFailed)
+	m.leave(slot, rec)
+	m.clearLostLeases(rec)
+
+	cold := m.coldOf(rec)
+	extra := m.tasks.extend(rec)
+	cold.addError(AttemptError{
+		At:      m.now,
+		Attempt: extra.attempt,
+		Cause:   cause,
+		Message: text,
+		Worker:  worker,
+	})
+	m.detailOf(rec).trim(&cold)
 	if minDelay == 0 { // otherwise the handler has asked to wait, as for a rate limit
-		m.extendStreak(r, &c)
+		m.extendStreak(rec, &cold)
 	}
-	x.failures = increment(x.failures, m.level)
-	delay := m.delayWithinGrace(r, max(m.backoff(r, &c, x.failures), minDelay))
-	m.setCold(r, c)
-	m.countInQueue(r)
+	extra.failures = increment(extra.failures, m.level)
+	delay := max(m.backoff(rec, &cold, extra.failures), minDelay)
+	delay = m.delayWithinGrace(rec, delay)
+	m.setCold(rec, cold)
+	m.countInQueue(rec)
+
 	switch {
 	case cause == CausePermanent:
-		x.at, x.reason = m.now, ReasonFailed
-		m.transit(s, r, DeadLetter)
-	case x.failures >= m.tasks.shape(r).maxAttempts:
-		x.at, x.reason = m.now, ReasonExhausted
-		m.transit(s, r, DeadLetter)
+		extra.at = m.now
+		extra.reason = ReasonFailed
+		m.transit(slot, rec, DeadLetter)
+	case extra.failures >= m.tasks.shape(rec).maxAttempts:
+		extra.at = m.now
+		extra.reason = ReasonExhausted
+		m.transit(slot, rec, DeadLetter)
 	case delay <= 0:
-		m.placeLast(r)
-		m.transit(s, r, Pending)
+		m.placeLast(rec)
+		m.transit(slot, rec, Pending)
 	default:
-		x.at = after(m.now, delay)
-		m.noteBackoff(r, minDelay)
-		m.transit(s, r, Scheduled)
+		extra.at = after(m.now, delay)
+		m.noteBackoff(rec, minDelay)
+		m.transit(slot, rec, Scheduled)
 	}
 }
 
 // countInQueue counts a failed attempt in the totals of a task's queue, and in the activity.
-func (m *Machine) countInQueue(r *record) {
-	q := m.queueOf(r)
-	q.failures++
+func (m *Machine) countInQueue(rec *record) {
+	queue := m.queueOf(rec)
+	queue.failures++
 	m.events.activity.Failed++
-	m.tallyFailure(q, r)
+	m.tallyFailure(queue, rec)
 }
 
-// snooze postpones a running task by d without counting the attempt.
-func (m *Machine) snooze(s slot, r *record, d Duration) {
-	if d <= 0 {
-		m.requeue(s, r)
+// snooze postpones a running task without counting the attempt.
+func (m *Machine) snooze(slot slot, rec *record, delay Duration) {
+	if delay <= 0 {
+		m.requeue(slot, rec)
 		return
 	}
-	m.leave(s, r)
-	m.clearLostLeases(r)
-	x := m.tasks.extend(r)
-	x.attempt--
-	x.at = after(m.now, m.delayWithinGrace(r, d))
-	m.noteDelay(r)
-	m.transit(s, r, Scheduled)
+	m.leave(slot, rec)
+	m.clearLostLeases(rec)
+	extra := m.tasks.extend(rec)
+	extra.attempt--
+	extra.at = after(m.now, m.delayWithinGrace(rec, delay))
+	m.noteDelay(rec)
+	m.transit(slot, rec, Scheduled)
 }
 
-func (m *Machine) timedOut(s slot, r *record) {
-	wait := m.quotaSnooze(r)
-	m.revoke(r, RevokedTimeout)
-	m.endUnreached(s, r)
-	if m.cancelIfStopping(s, r) || m.cancelIfUncompensated(s, r, wait == 0 && m.isLastAttempt(r)) {
+// timedOut revokes the lease of an attempt that has reached its timeout. The attempt fails, unless
+// a quota has delayed it.
+func (m *Machine) timedOut(slot slot, rec *record) {
+	quotaWait := m.quotaSnooze(rec)
+	m.revoke(rec, RevokedTimeout)
+	m.endUnreached(slot, rec)
+
+	kind := OutcomeFail
+	if quotaWait != 0 {
+		kind = OutcomeSnooze
+	}
+	cancelled := m.cancelIfRequested(slot, rec, kind)
+	if cancelled {
 		return
 	}
-	m.confirmStepFailures(s, r)
-	if wait > 0 {
-		m.snooze(s, r, wait)
+
+	m.confirmStepFailures(slot, rec)
+	if quotaWait > 0 {
+		m.snooze(slot, rec, quotaWait)
 		return
 	}
-	timeout := m.tasks.shape(r).timeout
-	m.fail(s, r, CauseTimeout, fmt.Sprintf("attempt timed out after %d.%03d s", timeout/1000, timeout%1000), 0)
+	millis := m.tasks.shape(rec).timeout
+	text := fmt.Sprintf("attempt timed out after %d.%03d s", millis/1000, millis%1000)
+	m.fail(slot, rec, CauseTimeout, text, 0)
 }
 
-// backoff returns how long a task waits after its n-th failure.
-func (m *Machine) backoff(r *record, c *cold, n uint16) Duration {
-	b := c.backoff
-	if b.IsZero() {
-		b = m.queueOf(r).settings.Backoff
+// backoff returns how long a task waits after the given number of failures. A list of delays is
+// followed exactly, and its last delay repeats. Otherwise the delay grows exponentially, with
+// jitter.
+func (m *Machine) backoff(rec *record, cold *cold, failures uint16) Duration {
+	policy := cold.backoff
+	if policy.IsZero() {
+		policy = m.queueOf(rec).settings.Backoff
 	}
-	if len(b.Delays) > 0 {
-		// Below levelSaturatingCounters n may have wrapped to 0. Subtracting before the conversion then selects the last delay.
-		return b.Delays[min(int(n-1), len(b.Delays)-1)]
+	if len(policy.Delays) > 0 {
+		// Below levelSaturatingCounters, failures may have wrapped to 0. Subtracting before the
+		// conversion then selects the last delay.
+		i := min(int(failures-1), len(policy.Delays)-1)
+		return policy.Delays[i]
 	}
-	initial := first(b.Initial, defaultBackoffInitial)
-	limit := first(b.Maximum, defaultBackoffMaximum)
-	if b.Maximum == 0 && m.level >= levelLongBackoff {
+
+	initial := first(policy.Initial, defaultBackoffInitial)
+	limit := first(policy.Maximum, defaultBackoffMaximum)
+	if policy.Maximum == 0 && m.level >= levelLongBackoff {
 		limit = max(limit, initial)
 	}
-	factor := Duration(first(b.Multiplier, defaultBackoffFactor))
-	d := min(initial, limit)
-	for i := uint16(1); i < n && d < limit; i++ {
-		d = grow(d, factor, limit)
+	factor := Duration(first(policy.Multiplier, defaultBackoffFactor))
+
+	delay := min(initial, limit)
+	for i := uint16(1); i < failures && delay < limit; i++ {
+		delay = grow(delay, factor, limit)
 	}
-	return Jitter(m.seed, r.id, d)
+	return Jitter(m.seed, rec.id, delay)
 }
 
-// grow multiplies d by thousandths/1000, capped at limit and without overflow. A factor below 1 is treated as 1.
-func grow(d, thousandths, limit Duration) Duration {
-	if d <= 0 {
-		return d
+// grow multiplies delay by thousandths/1000, capped at limit and without overflow. A factor below 1
+// is treated as 1. It uses only integers, so that every platform computes the same result.
+func grow(delay, thousandths, limit Duration) Duration {
+	const one = 1000 // in thousandths
+	if delay <= 0 {
+		return delay
 	}
-	hi, lo := bits.Mul64(uint64(d), uint64(max(thousandths, 1000)))
-	if hi >= 1000 {
+	hi, lo := bits.Mul64(uint64(delay), uint64(max(thousandths, one)))
+	if hi >= one { // the quotient would not fit in 64 bits
 		return limit
 	}
-	q, _ := bits.Div64(hi, lo, 1000)
-	return Duration(min(q, uint64(limit)))
+	quotient, _ := bits.Div64(hi, lo, one)
+	return Duration(min(quotient, uint64(limit)))
 }
 
-// Jitter spreads a delay evenly over its upper half ("equal jitter", Brooker, "Exponential Backoff And Jitter", 2015).
-// It depends on nothing but its arguments.
+// Jitter spreads a delay evenly over its upper half ("equal jitter", Brooker, "Exponential Backoff
+// And Jitter", 2015). It depends on nothing but its arguments.
 func Jitter(seed uint64, id ID, d Duration) Duration {
 	if d <= 1 {
 		return d
 	}
 	half := d / 2
-	return half + Duration(mix(seed^mix(uint64(id)))%uint64(d-half+1))
+	random := mix(seed ^ mix(uint64(id)))
+	return half + Duration(random%uint64(d-half+1))
 }
 
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014).
+// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number
+// generators", 2014).
 func mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -271,30 +365,37 @@ func (*Progress) isPredictable(*Machine) bool { return true }
 func (c *Progress) apply(m *Machine) Result {
 	items := make([]Item, len(c.Items))
 	for i := range c.Items {
-		p := &c.Items[i]
-		items[i].ID = p.ID
-		s := m.index.get(p.ID)
-		if s == 0 {
-			items[i].Code = NotLive
-			continue
-		}
-		r := m.tasks.at(s)
-		items[i].State = r.state
-		if !m.heldUnder(r, p.Token) {
-			items[i].Code = StaleToken
-			continue
-		}
-		m.touch(s, r)
-		cold := m.coldOf(r)
-		cold.progress = ProgressNote{At: m.now, Percent: p.Percent, Message: cut(p.Message, maxProgressText)}
-		m.detailOf(r).trim(&cold)
-		m.setCold(r, cold)
-		m.emitProgress(r, p.Percent)
+		items[i] = m.recordProgress(&c.Items[i])
 	}
 	return Result{Items: items}
 }
 
-// counterLevel is the level that an import of the task needs. Older versions panic when its failure counter wraps.
+// recordProgress replaces a task's progress note, if the report comes from its current lease.
+func (m *Machine) recordProgress(report *ProgressItem) Item {
+	slot := m.index.get(report.ID)
+	if slot == 0 {
+		return Item{ID: report.ID, Code: NotLive}
+	}
+	rec := m.tasks.at(slot)
+	if !m.heldUnder(rec, report.Token) {
+		return Item{ID: report.ID, Code: StaleToken, State: rec.state}
+	}
+
+	m.touch(slot, rec)
+	cold := m.coldOf(rec)
+	cold.progress = ProgressNote{
+		At:      m.now,
+		Percent: report.Percent,
+		Message: cut(report.Message, maxProgressText),
+	}
+	m.detailOf(rec).trim(&cold)
+	m.setCold(rec, cold)
+	m.emitProgress(rec, report.Percent)
+	return Item{ID: report.ID, State: Running}
+}
+
+// counterLevel is the level that an import of the task needs. Older versions panic when its failure
+// counter wraps.
 func (t *ImportedTask) counterLevel() uint32 {
 	if t.Failures == math.MaxUint16 {
 		return levelSaturatingCounters
@@ -307,10 +408,14 @@ func (t *ImportedTask) counterLevel() uint32 {
 // The other counters narrower than 64 bits cannot wrap:
 //
 //   - fairKey.used is reset when it reaches the key's weight, which has the same width.
-//   - A schedule's runs and failures stop at its MaxRuns and MaxFailures, which have the same width.
-//   - callback.tries has 32 bits and soon grows only once a minute, and Operation.Stage stops after the last canary stage.
-//   - A session's counts are bounded by maxSessionLeases, and an event's ordinal restarts with every entry.
-//   - Reference counts, list lengths, slots and queue numbers have 32 bits and count objects in memory, which runs out first.
+//   - A schedule's runs and failures stop at its MaxRuns and MaxFailures, which have the same
+//     width.
+//   - callback.tries has 32 bits and soon grows only once a minute, and Operation.Stage stops after
+//     the last canary stage.
+//   - A session's counts are bounded by maxSessionLeases, and an event's ordinal restarts with
+//     every entry.
+//   - Reference counts, list lengths, slots and queue numbers have 32 bits and count objects in
+//     memory, which runs out first.
 func increment[T uint8 | uint16](n T, level uint32) T {
 	if n+1 == 0 && level >= levelSaturatingCounters {
 		return n

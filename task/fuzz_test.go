@@ -11,171 +11,543 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sampleCommands has every command at least once, with every field set somewhere.
+// sampleCommands has every command at least once, with every field set somewhere. sampleReplica
+// applies them in order, and later ones use the IDs that earlier ones create. A command may be
+// refused.
 func sampleCommands() []task.Command {
 	full := task.NewTask{
-		Queue: "q", Kind: "a", Payload: []byte("payload"), Priority: 9, RunAt: start + second, Delay: second,
-		MaxAttempts: 3, MaxWorkerDeaths: 2, Timeout: second, TTL: hour, UniqueKey: "k", UniqueMode: task.UniqueReplace,
-		UniqueWindow: second, FairKey: "f", Labels: []task.Label{{Key: "a", Value: "b"}}, TraceContext: "00-1-2-01",
-		Backoff:   task.Backoff{Initial: 1, Maximum: 2, Multiplier: 3, Delays: []task.Duration{4}},
-		DependsOn: []task.ID{1}, ParentsDone: []task.ID{2}, RetryOf: 3,
+		Queue:           "q",
+		Kind:            "a",
+		Payload:         []byte("payload"),
+		Priority:        9,
+		RunAt:           start + second,
+		Delay:           second,
+		MaxAttempts:     3,
+		MaxWorkerDeaths: 2,
+		Timeout:         second,
+		TTL:             hour,
+		UniqueKey:       "k",
+		UniqueMode:      task.UniqueReplace,
+		UniqueWindow:    second,
+		FairKey:         "f",
+		Labels:          []task.Label{{Key: "a", Value: "b"}},
+		TraceContext:    "00-1-2-01",
+		Backoff: task.Backoff{
+			Initial:    1,
+			Maximum:    2,
+			Multiplier: 3,
+			Delays:     []task.Duration{4},
+		},
+		DependsOn:   []task.ID{1},
+		ParentsDone: []task.ID{2},
+		RetryOf:     3,
 	}
 	callback := task.NewTask{Queue: "q", Kind: "a", RetryOf: 3}
-	callback.KeepCallback(&task.Task{CallbackOf: 2, Callback: task.CallbackComplete}, task.SupportedLevel)
+	callback.KeepCallback(&task.Task{
+		CallbackOf: 2,
+		Callback:   task.CallbackComplete,
+	}, task.SupportedLevel)
 	child := task.NewTask{
-		Queue: "q", Kind: "a", Edges: []task.Edge{{Parent: 1}, {Parent: 4, When: task.OnFailure}, {Parent: 2, When: task.OnAny}},
-		OnParentFailure: task.ParentFailureCancel, Ended: []task.ParentOutcome{{ID: 1, Ref: "r", State: task.Completed, Result: []byte("done"), Omitted: true}},
+		Queue: "q",
+		Kind:  "a",
+		Edges: []task.Edge{
+			{Parent: 1},
+			{Parent: 4, When: task.OnFailure},
+			{Parent: 2, When: task.OnAny},
+		},
+		OnParentFailure: task.ParentFailureCancel,
+		Ended: []task.ParentOutcome{
+			{ID: 1, Ref: "r", State: task.Completed, Result: []byte("done"), Omitted: true},
+		},
 	}
 	outcomes := []task.Outcome{
 		{ID: 1, Token: 1, Data: []byte("done"), Session: 1},
-		{ID: 2, Token: 2, Kind: task.OutcomeFail, Data: []byte("no"), Delay: second, Revoke: task.RevokedUnlisted},
+		{
+			ID:     2,
+			Token:  2,
+			Kind:   task.OutcomeFail,
+			Data:   []byte("no"),
+			Delay:  second,
+			Revoke: task.RevokedUnlisted,
+		},
 	}
 	return []task.Command{
+		// A task's life.
 		&task.OpenProducer{Name: "p"},
 		&task.OpenSession{
-			Worker: "w1", Pool: "pool", Queues: []task.QueueWeight{{Queue: "q", Weight: 2}, {Queue: "r", Weight: 1}},
-			Kinds: []string{"a", "b"}, Labels: []task.Label{{Key: "zone", Value: "1"}},
+			Worker: "w1",
+			Pool:   "pool",
+			Queues: []task.QueueWeight{{Queue: "q", Weight: 2}, {Queue: "r", Weight: 1}},
+			Kinds:  []string{"a", "b"},
+			Labels: []task.Label{{Key: "zone", Value: "1"}},
 		},
-		&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "a"}, {Queue: "q", Kind: "a", Payload: []byte("x")}, full}},
-		&task.Enqueue{Producer: 1, Sequence: 2, Part: 1, AckedBelow: 1, Tasks: []task.NewTask{{Queue: "r", Kind: "b"}}},
+		&task.Enqueue{
+			Tasks: []task.NewTask{
+				{Queue: "q", Kind: "a"},
+				{Queue: "q", Kind: "a", Payload: []byte("x")},
+				full,
+			},
+		},
+		&task.Enqueue{
+			Producer:   1,
+			Sequence:   2,
+			Part:       1,
+			AckedBelow: 1,
+			Tasks:      []task.NewTask{{Queue: "r", Kind: "b"}},
+		},
 		&task.Lease{Session: 1, Max: 2},
 		&task.Enqueue{Tasks: []task.NewTask{callback}},
 		&task.Progress{Items: []task.ProgressItem{{ID: 1, Token: 1, Percent: 50, Message: "half"}}},
 		&task.NoteDelay{Lease: task.LeaseRef{ID: 1, Token: 1}, Delay: task.FollowUpWaits},
 		&task.LimitErrorDetail{Detail: task.DetailBrief},
 		&task.LimitErrorDetail{Detail: task.DetailNone, Quota: 7},
-		&task.FireSchedules{Ticks: []task.ScheduleTick{{Schedule: "s"}, {Schedule: "t", OverQuota: true}}},
+		&task.FireSchedules{
+			Ticks: []task.ScheduleTick{{Schedule: "s"}, {Schedule: "t", OverQuota: true}},
+		},
 		&task.Finish{Outcomes: outcomes},
 		&task.Request{ID: "x", Command: &task.Lease{Session: 1, Max: 1}},
-		&task.ExpireSessions{Term: 1, Sessions: []task.Expiry{{Session: 9, Started: []uint64{1, 2}}}},
+
+		// Sessions.
+		&task.ExpireSessions{
+			Term:     1,
+			Sessions: []task.Expiry{{Session: 9, Started: []uint64{1, 2}}},
+		},
 		&task.RecordRenewer{Session: 9, Renewer: "abcdefghij billing:K3"},
 		&task.RecordStarts{Session: 9, Tokens: []uint64{3, 300}},
-		&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}, Kinds: []string{"k"}, TTL: hour, Local: true},
-		&task.MarkSilent{Term: 1, Silences: []task.Silence{{Session: 9, For: second}, {Session: 1}}},
+		&task.OpenSession{
+			Worker: "w",
+			Queues: []task.QueueWeight{{Queue: "q", Weight: 1}},
+			Kinds:  []string{"k"},
+			TTL:    hour,
+			Local:  true,
+		},
+		&task.MarkSilent{
+			Term:     1,
+			Silences: []task.Silence{{Session: 9, For: second}, {Session: 1}},
+		},
 		&task.DrainSession{Session: 1},
 		&task.ResetQuiet{IDs: []task.ID{9}, Before: start},
+
+		// Dependencies, failure handlers and cancellation.
 		&task.Enqueue{Tasks: []task.NewTask{child}},
-		&task.EnqueueGraph{Name: "g", Tasks: []task.NewTask{
-			{Queue: "q", Kind: "a", Ref: "one"}, {Queue: "q", Kind: "a", Ref: "two", Edges: []task.Edge{{Member: 1, When: task.OnFailure}}},
-		}},
+		&task.EnqueueGraph{
+			Name: "g",
+			Tasks: []task.NewTask{
+				{Queue: "q", Kind: "a", Ref: "one"},
+				{
+					Queue: "q",
+					Kind:  "a",
+					Ref:   "two",
+					Edges: []task.Edge{{Member: 1, When: task.OnFailure}},
+				},
+			},
+		},
 		&task.Enqueue{Tasks: []task.NewTask{
-			{Queue: "q", Kind: "a", TTL: second, OnFailure: task.FailureHandler{Kind: "b", Queue: "r"}},
-			{Queue: "r", Kind: "b", Failure: &task.FailedTask{ID: 1, Kind: "a", Queue: "q", Reason: task.ReasonPoison, Error: "e", WaitingForQueue: "r"}},
+			{
+				Queue:     "q",
+				Kind:      "a",
+				TTL:       second,
+				OnFailure: task.FailureHandler{Kind: "b", Queue: "r"},
+			},
+			{
+				Queue: "r",
+				Kind:  "b",
+				Failure: &task.FailedTask{
+					ID:              1,
+					Kind:            "a",
+					Queue:           "q",
+					Reason:          task.ReasonPoison,
+					Error:           "e",
+					WaitingForQueue: "r",
+				},
+			},
 		}},
 		&task.CancelWorkflow{ID: 9},
 		&task.CloseSession{Session: 9},
 		&task.Cancel{IDs: []task.ID{9}},
 		&task.EvictFinished{KeepBytes: 1 << 20, MaxRequestBytes: 1 << 24},
+
+		// Owners.
 		&task.CreateBatch{Owner: &task.BatchOwner{Name: "shop", Queues: []string{"q", "r*"}}},
 		&task.OpenProducer{Name: "p", Owner: "o"},
-		&task.Request{ID: "x", Owner: "o", SkipShared: true, Command: &task.Enqueue{Producer: 1, Owner: "o", Tasks: []task.NewTask{full}}},
-		&task.Correct{ID: 2, Queue: "r", Priority: 3, SetPayload: true, Payload: []byte("p"), SetTimeout: true, Timeout: second, Retry: true},
+		&task.Request{
+			ID:         "x",
+			Owner:      "o",
+			SkipShared: true,
+			Command:    &task.Enqueue{Producer: 1, Owner: "o", Tasks: []task.NewTask{full}},
+		},
+
+		// Corrections.
+		&task.Correct{
+			ID:         2,
+			Queue:      "r",
+			Priority:   3,
+			SetPayload: true,
+			Payload:    []byte("p"),
+			SetTimeout: true,
+			Timeout:    second,
+			Retry:      true,
+		},
 		&task.Replace{ID: 2, Task: full},
+
+		// Durable steps.
 		&task.WriteJournal{Writes: []task.JournalWrite{{
-			ID: 3, Token: 3, Kind: task.EntryChild, Name: "c", Value: []byte("v"), Failed: true, Duration: second, Revision: 1,
-			Child: &task.NewTask{Queue: "q"}, Forget: []uint32{1}, Cancel: []uint32{2},
+			ID:       3,
+			Token:    3,
+			Kind:     task.EntryChild,
+			Name:     "c",
+			Value:    []byte("v"),
+			Failed:   true,
+			Duration: second,
+			Revision: 1,
+			Child:    &task.NewTask{Queue: "q"},
+			Forget:   []uint32{1},
+			Cancel:   []uint32{2},
 		}}},
 		&task.Signal{ID: 2, Queue: "q", UniqueKey: "k", Name: "s", Payload: []byte("p")},
 		&task.Rewind{ID: 2, Name: "s"},
 		&task.CompleteStep{ID: 2, Name: "s", Result: []byte("r")},
-		&task.Finish{Outcomes: []task.Outcome{{ID: 3, Token: 3, Kind: task.OutcomeSuspend, MissedSteps: []string{"s"}}}},
+		&task.Finish{
+			Outcomes: []task.Outcome{
+				{ID: 3, Token: 3, Kind: task.OutcomeSuspend, MissedSteps: []string{"s"}},
+			},
+		},
 		&task.WriteJournal{Writes: []task.JournalWrite{{
-			ID: 3, Token: 3, Kind: task.EntryRace, Name: "r", Detail: []byte("d"), Reopen: task.ReopenByOperator, Confirm: []uint32{1},
-			ConfirmsFailures: true, ForgetPrefix: "p", Mailbox: "m", Candidates: []uint32{1, 2}, Keep: true, Until: start, Interrupt: true,
+			ID:               3,
+			Token:            3,
+			Kind:             task.EntryRace,
+			Name:             "r",
+			Detail:           []byte("d"),
+			Reopen:           task.ReopenByOperator,
+			Confirm:          []uint32{1},
+			ConfirmsFailures: true,
+			ForgetPrefix:     "p",
+			Mailbox:          "m",
+			Candidates:       []uint32{1, 2},
+			Keep:             true,
+			Until:            start,
+			Interrupt:        true,
 		}}},
 		&task.WriteJournal{Writes: []task.JournalWrite{
-			{ID: 3, Token: 3, Kind: task.EntryStep, Name: "s", Value: []byte("v"), Failed: true, Attempt: 1, DelayRequested: true},
+			{
+				ID:             3,
+				Token:          3,
+				Kind:           task.EntryStep,
+				Name:           "s",
+				Value:          []byte("v"),
+				Failed:         true,
+				Attempt:        1,
+				DelayRequested: true,
+			},
 		}},
-		&task.Signal{Queue: "q", UniqueKey: "m", Name: "s", Payload: []byte("p"), MessageID: "1", Start: &task.NewTask{Queue: "q"}},
-		&task.Rewind{ID: 2, Name: "s", Only: true, Child: task.EndedChild{ID: 3, State: task.Completed, Result: "r"}},
+		&task.Signal{
+			Queue:     "q",
+			UniqueKey: "m",
+			Name:      "s",
+			Payload:   []byte("p"),
+			MessageID: "1",
+			Start:     &task.NewTask{Queue: "q"},
+		},
+		&task.Rewind{
+			ID:    2,
+			Name:  "s",
+			Only:  true,
+			Child: task.EndedChild{ID: 3, State: task.Completed, Result: "r"},
+		},
 		&task.Cancel{IDs: []task.ID{9}, Grace: second},
+
+		// Operators' changes to tasks.
 		&task.Retry{IDs: []task.ID{2}},
 		&task.Delete{IDs: []task.ID{9}, Only: task.DeadLetter},
 		&task.DeleteFinished{Refs: []task.FinishedRef{{ID: 1, Queue: 1, Sequence: 1}}},
 		&task.Reset{IDs: []task.ID{9}},
-		&task.Reschedule{ID: 2, RunAt: start, Delay: second, KeepTime: true, Priority: task.KeepPriority},
+		&task.Reschedule{
+			ID:       2,
+			RunAt:    start,
+			Delay:    second,
+			KeepTime: true,
+			Priority: task.KeepPriority,
+		},
 		&task.Move{IDs: []task.ID{2}, Queue: "s"},
-		&task.SetQueue{Queue: "q", Fields: 255, Settings: task.QueueSettings{
-			MaxAttempts: 3, MaxWorkerDeaths: 2, Timeout: second, TTL: hour, Backoff: full.Backoff,
-			RetentionAge: hour, RetentionBytes: 1 << 20, RetentionTasks: 1000,
-		}},
-		&task.SetQueue{Queue: "s", Fields: 1<<11 - 1, Settings: task.QueueSettings{MaxTasks: 1000, MaxBytes: 1 << 20, DeadLetterQueue: "dead"}},
-		&task.SetQueue{Queue: "s", Fields: task.FieldDeadLetterRetention, Settings: task.QueueSettings{DeadLetterRetention: hour}},
-		&task.SetQueue{Queue: "s", Fields: task.FieldKeepStepValues, Settings: task.QueueSettings{KeepStepValues: true}},
+
+		// Queues and their controls.
+		&task.SetQueue{
+			Queue:  "q",
+			Fields: 255,
+			Settings: task.QueueSettings{
+				MaxAttempts:     3,
+				MaxWorkerDeaths: 2,
+				Timeout:         second,
+				TTL:             hour,
+				Backoff:         full.Backoff,
+				RetentionAge:    hour,
+				RetentionBytes:  1 << 20,
+				RetentionTasks:  1000,
+			},
+		},
+		&task.SetQueue{
+			Queue:  "s",
+			Fields: 1<<11 - 1,
+			Settings: task.QueueSettings{
+				MaxTasks:        1000,
+				MaxBytes:        1 << 20,
+				DeadLetterQueue: "dead",
+			},
+		},
+		&task.SetQueue{
+			Queue:    "s",
+			Fields:   task.FieldDeadLetterRetention,
+			Settings: task.QueueSettings{DeadLetterRetention: hour},
+		},
+		&task.SetQueue{
+			Queue:    "s",
+			Fields:   task.FieldKeepStepValues,
+			Settings: task.QueueSettings{KeepStepValues: true},
+		},
 		setAll(task.QueueSettings{Fairness: task.FairnessTime, BegunFirst: true}),
 		&task.Finish{Outcomes: []task.Outcome{{ID: 1, Token: 1, Kind: task.OutcomeUnstarted}}},
 		&task.Enqueue{Tasks: []task.NewTask{{
-			Queue: "s", Kind: "b", UniqueKey: "d", UniqueMode: task.UniqueDebounce, Delay: second, MaxWait: hour, MaxAttempts: 1, TTL: 1,
+			Queue:       "s",
+			Kind:        "b",
+			UniqueKey:   "d",
+			UniqueMode:  task.UniqueDebounce,
+			Delay:       second,
+			MaxWait:     hour,
+			MaxAttempts: 1,
+			TTL:         1,
 		}}},
 		&task.SetQueueMode{Queue: "q", Mode: task.QueuePaused},
-		&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKind, Name: "a"}, For: hour, Reason: "r", SetBy: "ann"},
+		&task.HoldTasks{
+			Queue:  "q",
+			Target: task.HoldTarget{Scope: task.HoldKind, Name: "a"},
+			For:    hour,
+			Reason: "r",
+			SetBy:  "ann",
+		},
 		&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKey, Name: "k"}},
 		&task.LiftHold{Queue: "q", Target: task.HoldTarget{Scope: task.HoldQueue}},
-		&task.SetKeyLimits{Queue: "q", Keys: []task.KeyChange{
-			{Key: "k", SetMaxRunning: true, SetRate: true, Limits: task.KeyLimits{MaxRunning: 2, Rate: task.Rate{Tasks: 3, Per: second, Burst: 1}}},
-		}},
-		&task.Finish{Outcomes: []task.Outcome{{ID: 9, Token: 9, Kind: task.OutcomeSnooze, Delay: second, Hold: &task.KeyHold{Reason: "429"}}}},
+		&task.SetKeyLimits{
+			Queue: "q",
+			Keys: []task.KeyChange{
+				{
+					Key:           "k",
+					SetMaxRunning: true,
+					SetRate:       true,
+					Limits: task.KeyLimits{
+						MaxRunning: 2,
+						Rate:       task.Rate{Tasks: 3, Per: second, Burst: 1},
+					},
+				},
+			},
+		},
+		&task.Finish{
+			Outcomes: []task.Outcome{
+				{
+					ID:    9,
+					Token: 9,
+					Kind:  task.OutcomeSnooze,
+					Delay: second,
+					Hold:  &task.KeyHold{Reason: "429"},
+				},
+			},
+		},
 		&task.PurgeQueue{Queue: "q"},
 		&task.DeleteQueue{Queue: "no such queue"},
-		&task.CreateBatch{Name: "b", Callbacks: [3]*task.NewTask{{Queue: "q", Kind: "done", Payload: []byte("x")}, {Queue: "q"}, {Queue: "s"}}},
+
+		// Batches.
+		&task.CreateBatch{
+			Name: "b",
+			Callbacks: [3]*task.NewTask{
+				{Queue: "q", Kind: "done", Payload: []byte("x")},
+				{Queue: "q"},
+				{Queue: "s"},
+			},
+		},
 		&task.Enqueue{Tasks: []task.NewTask{{Queue: "r", Batch: 4}, {Queue: "r", Batch: 5}}},
 		&task.CancelBatch{ID: 5},
 		&task.CloseBatch{ID: 6},
-		&task.ImportTasks{Replace: true, Next: 9, Imports: 1, Tasks: []task.ImportedTask{
-			{ID: 20, NewTask: full, State: task.Scheduled, EnqueuedAt: start, ExpiresAt: start + hour, Attempt: 2, Failures: 1, Deaths: 1,
-				Errors: []task.AttemptError{{At: start, Attempt: 1, Cause: task.CauseTimeout, Message: "slow", Worker: "w1"}}},
-			{ID: 21, NewTask: child, State: task.Blocked, Found: task.Pending, Started: true},
-			{ID: 22, NewTask: task.NewTask{Queue: "r"}, State: task.DeadLetter, Reason: task.ReasonFailed, DiedAt: start, Origin: "q", Found: task.Completed},
-		}},
+
+		// Imports, checksums and feature levels.
+		&task.ImportTasks{
+			Replace: true,
+			Next:    9,
+			Imports: 1,
+			Tasks: []task.ImportedTask{
+				{
+					ID:         20,
+					NewTask:    full,
+					State:      task.Scheduled,
+					EnqueuedAt: start,
+					ExpiresAt:  start + hour,
+					Attempt:    2,
+					Failures:   1,
+					Deaths:     1,
+					Errors: []task.AttemptError{
+						{
+							At:      start,
+							Attempt: 1,
+							Cause:   task.CauseTimeout,
+							Message: "slow",
+							Worker:  "w1",
+						},
+					},
+				},
+				{ID: 21, NewTask: child, State: task.Blocked, Found: task.Pending, Started: true},
+				{
+					ID:      22,
+					NewTask: task.NewTask{Queue: "r"},
+					State:   task.DeadLetter,
+					Reason:  task.ReasonFailed,
+					DiedAt:  start,
+					Origin:  "q",
+					Found:   task.Completed,
+				},
+			},
+		},
 		&task.Checksum{Agreed: 9, Hash: 1<<64 - 1},
 		&task.RaiseFeatureLevel{Level: 2},
+
+		// Schedules.
 		&task.PutSchedule{
-			Name: "s1", Spec: task.ScheduleSpec{Expression: "* * * * *", TimeZone: "UTC", Jitter: second, Start: start, End: start + hour},
-			Policy:   task.SchedulePolicy{Misfire: task.MisfireCatchUp, CatchUp: 3, Grace: second, Overlap: task.OverlapQueueOne, Ledger: 7},
-			Template: task.NewTask{Queue: "s", Kind: "a", Payload: []byte("{{schedule}}"), Labels: full.Labels, Backoff: full.Backoff},
-			Next:     start, Due: start,
+			Name: "s1",
+			Spec: task.ScheduleSpec{
+				Expression: "* * * * *",
+				TimeZone:   "UTC",
+				Jitter:     second,
+				Start:      start,
+				End:        start + hour,
+			},
+			Policy: task.SchedulePolicy{
+				Misfire: task.MisfireCatchUp,
+				CatchUp: 3,
+				Grace:   second,
+				Overlap: task.OverlapQueueOne,
+				Ledger:  7,
+			},
+			Template: task.NewTask{
+				Queue:   "s",
+				Kind:    "a",
+				Payload: []byte("{{schedule}}"),
+				Labels:  full.Labels,
+				Backoff: full.Backoff,
+			},
+			Next: start,
+			Due:  start,
 		},
 		&task.PutSchedule{
-			Name: "s3", Spec: task.ScheduleSpec{Expression: "0 0 L * *\n@hourly", Dialect: task.DialectCrond}, Template: task.NewTask{Queue: "s"},
-			Next: start, Due: start,
+			Name: "s3",
+			Spec: task.ScheduleSpec{
+				Expression: "0 0 L * *\n@hourly",
+				Dialect:    task.DialectCrond,
+			},
+			Template: task.NewTask{Queue: "s"},
+			Next:     start,
+			Due:      start,
 		},
 		&task.SetSchedulePaused{Name: "s2", Paused: true, Next: start, Due: start + 1},
 		&task.SetSchedulePaused{Name: "s2", Revision: 7},
 		&task.TriggerSchedule{Name: "s1"},
 		&task.AcknowledgeSchedule{Name: "s1", Through: start},
 		&task.FireSchedules{Ticks: []task.ScheduleTick{
-			{Schedule: "s1", Revision: 1, Nominal: start, Next: start + second, Due: start + second},
-			{Schedule: "s1", Revision: 1, Nominal: start, Next: start + 2*second, Due: start + 2*second, Missed: 2, Last: start + second},
+			{
+				Schedule: "s1",
+				Revision: 1,
+				Nominal:  start,
+				Next:     start + second,
+				Due:      start + second,
+			},
+			{
+				Schedule: "s1",
+				Revision: 1,
+				Nominal:  start,
+				Next:     start + 2*second,
+				Due:      start + 2*second,
+				Missed:   2,
+				Last:     start + second,
+			},
 		}},
 		&task.BackfillSchedule{Name: "s1", Nominals: []task.Time{start}},
 		&task.DeleteSchedule{Name: "s2"},
 		&task.Tick{},
+
+		// Bulk operations.
 		&task.StartOperation{Plan: task.OperationPlan{
-			Action: task.OperationRetry, Queue: "q", Kind: "a", States: []task.State{task.Scheduled, task.DeadLetter}, Filter: "true",
-			Name: "n", Expected: 300, Rate: 7, CanaryWait: second, CanaryFailures: 100,
+			Action:         task.OperationRetry,
+			Queue:          "q",
+			Kind:           "a",
+			States:         []task.State{task.Scheduled, task.DeadLetter},
+			Filter:         "true",
+			Name:           "n",
+			Expected:       300,
+			Rate:           7,
+			CanaryWait:     second,
+			CanaryFailures: 100,
 		}},
-		&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationDelete, States: []task.State{task.Completed}}},
-		&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationDelete, States: []task.State{task.Completed}}, Team: "a.*,b"},
-		&task.StepOperation{
-			ID: 5, To: task.OperationCursor{A: 2}, Visited: 2, Tasks: []task.OperationTask{{ID: 2, State: task.Scheduled}}, Failed: []task.ID{1},
+		&task.StartOperation{
+			Plan: task.OperationPlan{
+				Action: task.OperationDelete,
+				States: []task.State{task.Completed},
+			},
+		},
+		&task.StartOperation{
+			Plan: task.OperationPlan{
+				Action: task.OperationDelete,
+				States: []task.State{task.Completed},
+			},
+			Team: "a.*,b",
 		},
 		&task.StepOperation{
-			ID: 6, To: task.OperationCursor{A: 1, B: 2}, Visited: 1, End: true,
-			Tasks: []task.OperationTask{{ID: 1, State: task.Completed, Queue: 1, Sequence: 1}},
+			ID:      5,
+			To:      task.OperationCursor{A: 2},
+			Visited: 2,
+			Tasks:   []task.OperationTask{{ID: 2, State: task.Scheduled}},
+			Failed:  []task.ID{1},
+		},
+		&task.StepOperation{
+			ID:      6,
+			To:      task.OperationCursor{A: 1, B: 2},
+			Visited: 1,
+			End:     true,
+			Tasks:   []task.OperationTask{{ID: 1, State: task.Completed, Queue: 1, Sequence: 1}},
 		},
 		&task.AbortOperation{ID: 5, Why: "the filter is of a newer version"},
+
+		// Backups.
 		&task.NoteArchived{Index: 7},
 		&task.ResumeCluster{},
 		&task.AdvanceCounters{Spare: 1 << 20, Now: 1 << 50},
-		&task.AdvanceCounters{Least: task.Counters{NextID: 1 << 50, LastToken: 1, LastSession: 2, LastProducer: 3}},
-		&task.Audited{Note: task.AuditNote{Who: "w", From: "f", Action: "a", Target: "t", Reason: "r", Outcome: "o"}},
+		&task.AdvanceCounters{
+			Least: task.Counters{NextID: 1 << 50, LastToken: 1, LastSession: 2, LastProducer: 3},
+		},
+
+		// The audit log and documents.
+		&task.Audited{
+			Note: task.AuditNote{
+				Who:     "w",
+				From:    "f",
+				Action:  "a",
+				Target:  "t",
+				Reason:  "r",
+				Outcome: "o",
+			},
+		},
 		&task.Request{ID: "y", Command: &task.Audited{Command: &task.Cancel{IDs: []task.ID{9}}}},
 		&task.AuditGroup{Note: task.AuditNote{Who: "w", Action: "a"}, Commands: 2},
 		&task.AuditGroup{Note: task.AuditNote{Team: "a.*"}, Commands: 2},
-		&task.Audited{Note: task.AuditNote{Team: "a.*", Queues: "a.b,a.c"}, Command: &task.PurgeQueue{Queue: "a.b"}},
-		&task.PutDocument{Space: task.SpaceToken, Name: "t", Body: []byte("body"), If: task.NoRevision},
+		&task.Audited{
+			Note:    task.AuditNote{Team: "a.*", Queues: "a.b,a.c"},
+			Command: &task.PurgeQueue{Queue: "a.b"},
+		},
+		&task.PutDocument{
+			Space: task.SpaceToken,
+			Name:  "t",
+			Body:  []byte("body"),
+			If:    task.NoRevision,
+		},
 		&task.PutDocument{Space: 255, Name: "x"},
 		&task.DeleteDocument{Space: 255, Name: "x", If: 1 << 60},
+
+		// Rewinding and restoring.
 		&task.RewindTime{To: 1 << 60},
 		&task.StepRewindTime{Ticks: []task.FirstTick{{Schedule: "s", Next: start, Due: start + 1}}},
 		&task.InstallImage{SHA256: [32]byte{7, 31: 9}, Timeline: 1 << 40, Term: 1 << 50},
@@ -201,8 +573,8 @@ func sampleReplica(t testing.TB) (*group, *replica) {
 	return g, r
 }
 
-// FuzzApply applies arbitrary bytes as entries. An entry that does not decode must change nothing, and any other must leave a machine that
-// can be saved and loaded.
+// FuzzApply applies arbitrary bytes as entries. An entry that does not decode must change nothing,
+// and any other must leave a machine that can be saved and loaded.
 func FuzzApply(f *testing.F) {
 	g, _ := sampleReplica(f)
 	for _, c := range sampleCommands() {
@@ -233,7 +605,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// TestApplyRefusesCorruptEntry truncates and corrupts an entry with all commands. If any command fails to decode, none may be applied.
+// TestApplyRefusesCorruptEntry truncates and corrupts an entry with all commands. If any command
+// fails to decode, none may be applied.
 func TestApplyRefusesCorruptEntry(t *testing.T) {
 	g, r := sampleReplica(t)
 	commands := []task.Command{&task.Enqueue{Tasks: []task.NewTask{{Queue: "new", Kind: "a"}}}, &task.Tick{}, &task.Cancel{IDs: []task.ID{2}}}
@@ -257,8 +630,8 @@ func TestApplyRefusesCorruptEntry(t *testing.T) {
 	}
 }
 
-// FuzzLoader loads a state file in which one record is replaced by arbitrary bytes. The Loader must either refuse it without panicking or
-// return a working machine.
+// FuzzLoader loads a state file in which one record is replaced by arbitrary bytes. The Loader must
+// either refuse it without panicking or return a working machine.
 func FuzzLoader(f *testing.F) {
 	_, r := sampleReplica(f)
 	if err := r.checkpoint(); err != nil {

@@ -6,14 +6,18 @@ import (
 	"strings"
 )
 
-// A hold closes one level of the ready tree: the shares of a fair key, the classes of a kind, or the queue. The tasks stay in their lanes,
-// so they keep their order and add no cost to the dispatch of other tasks.
+// A hold closes one level of the ready tree: the shares of a fair key, the classes of a kind, or
+// the queue. The tasks stay in their lanes, so they keep their order and add no cost to the
+// dispatch of other tasks.
 
 // Limits of holds.
 const (
-	// MaxHoldReason is the length in bytes to which a hold's reason and author are truncated.
+	// MaxHoldReason is the length in bytes to which a hold's reason and author are truncated. Every
+	// hold is kept in memory, and a queue can have one for each fair key.
 	MaxHoldReason = 256
-	// maxKindHolds limits the held kinds of a queue, so that one response can list them.
+	// maxKindHolds limits the held kinds of a queue, so that one response can list them. With a
+	// kind of 128 bytes, a reason and an author, a hold has at most 640 bytes of text, so 1,000
+	// have 640 kB.
 	maxKindHolds = 1000
 )
 
@@ -45,7 +49,8 @@ type ActiveHold struct {
 
 // hold is the record of an ActiveHold.
 //
-// Invariant: a hold exists exactly while its target is marked, in fairKey.held, in node.held of the kind's classes, or in queue.held.
+// Invariant: a hold exists exactly while its target is marked, in fairKey.held, in node.held of the
+// kind's classes, or in queue.held.
 type hold struct {
 	ActiveHold
 	queue  uint32
@@ -54,9 +59,11 @@ type hold struct {
 	hashPart
 }
 
-// holdTable has the holds of all queues. The machine reaches it through the row of KindHold in recordKinds.
+// holdTable has the holds of all queues. The machine reaches it through the row of KindHold in
+// recordKinds.
 //
-// Invariant: byStored has every hold, ending has those with an end, and queue.holds has those of each queue.
+// Invariant: byStored has every hold, ending has those with an end, and queue.holds has those of
+// each queue.
 type holdTable struct {
 	byStored map[uniqueKey]*hold
 	ending   indexed[*hold, byEnd]
@@ -75,72 +82,105 @@ func (byEnd) less(a, b *hold) bool {
 	return cmp.Or(cmp.Compare(a.queue, b.queue), a.compare(b.Target)) < 0
 }
 
-func (byEnd) setPosition(h *hold, place int) { h.place = uint32(place) }
+func (byEnd) setPosition(hold *hold, place int) { hold.place = uint32(place) }
 
-func (h *hold) compare(t HoldTarget) int {
-	return cmp.Or(cmp.Compare(h.Target.Scope, t.Scope), strings.Compare(h.Target.Name, t.Name))
+// compare orders the holds of a queue by scope, and then by name.
+func (h *hold) compare(target HoldTarget) int {
+	return cmp.Or(
+		cmp.Compare(h.Target.Scope, target.Scope),
+		strings.Compare(h.Target.Name, target.Name),
+	)
 }
 
 // end is Until, or the largest time for a hold that lasts until it is lifted.
 func (h *ActiveHold) end() Time { return first(h.Until, math.MaxInt64) }
 
-// storedKey returns the key of a target's hold in the state file. No queue number has the highest bit, so it differs from every fair key's.
+// storedKey returns the key of a target's hold in the state file. No queue number has the highest
+// bit, so it differs from every fair key's.
 func (t HoldTarget) storedKey(queue uint32) uniqueKey {
-	return makeUniqueKey(queue|1<<31, string(t.append(nil)))
+	const holdBit = 1 << 31
+	return makeUniqueKey(queue|holdBit, string(t.append(nil)))
 }
 
-// isOutlasted reports whether the target of a new hold has one that takes precedence. If both end together, a handler's hold loses.
+// isOutlasted reports whether the target of a new hold has one that takes precedence. If both end
+// together, a handler's hold loses.
 func (q *queue) isOutlasted(next *ActiveHold) bool {
-	h := q.holds.get(next.Target)
-	return h != nil && (h.end() > next.end() || h.end() == next.end() && next.Task != 0)
+	current := q.holds.get(next.Target)
+	if current == nil {
+		return false
+	}
+	if current.end() == next.end() {
+		setByHandler := next.Task != 0
+		return setByHandler
+	}
+	return current.end() > next.end()
 }
 
-// place creates or extends a hold.
-func (t *holdTable) place(m *Machine, q *queue, next ActiveHold) {
-	if q.isOutlasted(&next) {
+// place creates or extends a hold. It never shortens one.
+func (t *holdTable) place(m *Machine, queue *queue, next ActiveHold) {
+	if queue.isOutlasted(&next) {
 		return
 	}
-	h := q.holds.get(next.Target)
-	if h == nil {
-		h = &hold{queue: q.number, stored: next.Target.storedKey(q.number)}
-		h.Target = HoldTarget{next.Target.Scope, strings.Clone(next.Target.Name)}
-		t.byStored[h.stored] = h
-		q.holds.add(h.Target, h)
-		h.Target.mark(m, q, true)
+
+	placed := queue.holds.get(next.Target)
+	if placed == nil {
+		placed = t.add(m, queue, next.Target)
 	} else {
-		q.countControl(m, -h.footprint())
+		queue.countControl(m, -placed.footprint()) // counted again below, with its new strings
 	}
-	next.Target, next.Reason, next.SetBy = h.Target, strings.Clone(next.Reason), strings.Clone(next.SetBy)
-	h.ActiveHold = next
-	q.countControl(m, h.footprint())
-	t.touch(m, h)
+
+	// The strings of next alias a log entry or the state file, which the hold outlives.
+	next.Target = placed.Target
+	next.Reason = strings.Clone(next.Reason)
+	next.SetBy = strings.Clone(next.SetBy)
+	placed.ActiveHold = next
+
+	queue.countControl(m, placed.footprint())
+	t.touch(m, placed)
 }
 
-// touch marks a changed hold for saving and rehashing, and updates its position among those that end.
-func (t *holdTable) touch(m *Machine, h *hold) {
-	m.dirty.keyed(KindHold, h.stored)
-	t.hashes.changed(h)
-	switch ending, at := &t.ending, int(h.place)-1; {
-	case h.Until != 0 && at < 0:
-		ending.add(byEnd{}, h)
-	case h.Until != 0:
-		ending.fix(byEnd{}, at)
-	case at >= 0:
-		ending.remove(byEnd{}, at)
+// add creates the record for a target that has no hold, and closes its part of the ready tree.
+func (t *holdTable) add(m *Machine, queue *queue, target HoldTarget) *hold {
+	added := &hold{queue: queue.number, stored: target.storedKey(queue.number)}
+	added.Target = HoldTarget{Scope: target.Scope, Name: strings.Clone(target.Name)}
+	t.byStored[added.stored] = added
+	queue.holds.add(added.Target, added)
+	added.Target.mark(m, queue, true /* held */)
+	return added
+}
+
+// touch marks a changed hold for saving and rehashing, and updates its position among those that
+// end.
+func (t *holdTable) touch(m *Machine, hold *hold) {
+	m.dirty.keyed(KindHold, hold.stored)
+	t.hashes.changed(hold)
+
+	hasEnd := hold.Until != 0
+	inHeap := hold.place != 0
+	index := int(hold.place) - 1
+	switch {
+	case hasEnd && inHeap:
+		t.ending.fix(byEnd{}, index)
+	case hasEnd:
+		t.ending.add(byEnd{}, hold)
+	case inHeap:
+		t.ending.remove(byEnd{}, index)
 	}
 }
 
-func (t *holdTable) end(m *Machine, h *hold) {
-	q := m.queues[h.queue]
-	h.Until = 0 // removes it from those that end
-	t.touch(m, h)
-	t.hashes.drop(h)
-	delete(t.byStored, h.stored)
-	q.holds.remove(h.Target)
-	q.countControl(m, -h.footprint())
-	h.Target.mark(m, q, false)
-	if q.live[Pending] > 0 {
-		m.announce(q)
+// end removes a hold, and offers the tasks that it covered to workers again.
+func (t *holdTable) end(m *Machine, hold *hold) {
+	queue := m.queues[hold.queue]
+	hold.Until = 0 // so that touch removes it from t.ending
+	t.touch(m, hold)
+	t.hashes.drop(hold)
+	delete(t.byStored, hold.stored)
+	queue.holds.remove(hold.Target)
+	queue.countControl(m, -hold.footprint())
+
+	hold.Target.mark(m, queue, false /* held */)
+	if queue.live[Pending] > 0 {
+		m.announce(queue)
 	}
 }
 
@@ -154,14 +194,22 @@ func (t *holdTable) next() (Time, bool) {
 
 // expire ends the holds that are due. If more are due than one entry may end, a Tick follows.
 func (t *holdTable) expire(m *Machine) {
-	for n := 0; len(t.ending) > 0 && t.ending[0].Until <= m.now && n < m.bounds.transitions && !m.RewindingTime(); n++ {
+	if m.RewindingTime() {
+		return
+	}
+	for range m.bounds.transitions {
+		until, ok := t.next()
+		if !ok || until > m.now {
+			return
+		}
 		t.end(m, t.ending[0])
 	}
 }
 
 // rewind corrects the times of a hold after the state time was set back.
 func (t *holdTable) rewind(m *Machine, key uniqueKey) {
-	h := t.byStored[key]
-	h.Until, h.SetAt = m.timeRewind.counted(h.Until, h.SetAt), m.timeRewind.past(h.SetAt)
-	t.touch(m, h)
+	hold := t.byStored[key]
+	hold.Until = m.timeRewind.counted(hold.Until, hold.SetAt) // needs the uncorrected SetAt
+	hold.SetAt = m.timeRewind.past(hold.SetAt)
+	t.touch(m, hold)
 }

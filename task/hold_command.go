@@ -1,13 +1,18 @@
 package task
 
-// HoldTasks places a hold, unless the target has one that ends later. It creates the queue if necessary.
+// This file has the commands that place and lift holds. hold.go keeps the holds, and hold_record.go
+// encodes both.
+
+// HoldTasks places a hold, unless the target has one that ends later. It creates the queue if
+// necessary.
 type HoldTasks struct {
 	Queue  string
 	Target HoldTarget
 	For    Duration // 0 means until it is lifted
 	Reason string
 	SetBy  string
-	// Team is the team that the leader charges for the hold; see Machine.AdmitsControls. It is not written to the log.
+	// Team is the team that the leader charges for the hold; see Machine.AdmitsControls. It is not
+	// written to the log.
 	Team Team
 }
 
@@ -25,33 +30,46 @@ func (*HoldTasks) level() uint32       { return LevelHolds }
 func (*HoldTasks) creates() creation   { return creation{} }
 func (c *HoldTasks) needs(w *needWalk) { w.controls(c, NeedSignal) }
 
+// isNoOp reports whether the target already has a hold that ends later.
 func (c *HoldTasks) isNoOp(m *Machine) bool {
-	q, ok := m.queueNames[c.Queue]
-	return ok && q.isOutlasted(new(c.hold(m.now)))
+	queue, ok := m.queueNames[c.Queue]
+	if !ok {
+		return false
+	}
+	requested := c.hold(m.now)
+	return queue.isOutlasted(&requested)
 }
 
 func (c *HoldTasks) apply(m *Machine) Result {
 	if m.level < LevelHolds || c.For < 0 {
 		return Result{Code: Invalid}
 	}
-	q, code := m.queueFor(c.Queue)
+	queue, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
 	}
-	if c.Target.Scope == HoldKind && q.heldKinds >= maxKindHolds && q.holds.get(c.Target) == nil {
+
+	// An existing hold can be extended even at the limit.
+	addsKind := c.Target.Scope == HoldKind && queue.holds.get(c.Target) == nil
+	if addsKind && queue.heldKinds >= maxKindHolds {
 		return Result{Code: TooManyHolds}
 	}
-	m.holds.place(m, q, c.hold(m.now))
+	m.holds.place(m, queue, c.hold(m.now))
 	return Result{}
 }
 
 // hold returns the hold that the command asks for. Its strings alias the command's.
 func (c *HoldTasks) hold(now Time) ActiveHold {
-	h := ActiveHold{Target: c.Target, Reason: truncateText(c.Reason, MaxHoldReason), SetBy: truncateText(c.SetBy, MaxHoldReason), SetAt: now}
-	if c.For > 0 {
-		h.Until = after(now, c.For)
+	hold := ActiveHold{
+		Target: c.Target,
+		Reason: truncateText(c.Reason, MaxHoldReason),
+		SetBy:  truncateText(c.SetBy, MaxHoldReason),
+		SetAt:  now,
 	}
-	return h
+	if c.For > 0 {
+		hold.Until = after(now, c.For)
+	}
+	return hold
 }
 
 // holdsKey reports whether an outcome holds the fair key of its task.
@@ -59,14 +77,19 @@ func (o *Outcome) holdsKey(level uint32) bool {
 	return o.Hold != nil && o.Kind == OutcomeSnooze && o.Delay > 0 && level >= LevelHolds
 }
 
-// holdKey places the hold of a running task's outcome. No budget refuses it: there is at most one for each fair key of a task that was
-// admitted, and it counts against the admission of further tasks.
-func (o *Outcome) holdKey(m *Machine, r *record) {
-	target := HoldTarget{HoldKey, m.keysOf(r).fairKey}
-	c := HoldTasks{Target: target, For: o.Delay, Reason: o.Hold.Reason, SetBy: m.sessions.all[r.owner].worker}
-	h := c.hold(m.now)
-	h.Task = r.id
-	m.holds.place(m, m.queueOf(r), h)
+// holdKey places the hold of a running task's outcome. No budget refuses it: there is at most one
+// for each fair key of a task that was admitted, and it counts against the admission of further
+// tasks.
+func (o *Outcome) holdKey(m *Machine, rec *record) {
+	command := HoldTasks{
+		Target: HoldTarget{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
+		For:    o.Delay,
+		Reason: o.Hold.Reason,
+		SetBy:  m.sessions.all[rec.owner].worker,
+	}
+	requested := command.hold(m.now)
+	requested.Task = rec.id
+	m.holds.place(m, m.queueOf(rec), requested)
 }
 
 func (*LiftHold) opcode() opcode    { return opLiftHold }
@@ -80,16 +103,19 @@ func (c *LiftHold) isNoOp(m *Machine) bool {
 }
 
 func (c *LiftHold) apply(m *Machine) Result {
-	q, ok := m.queueNames[c.Queue]
-	switch {
-	case m.level < LevelHolds:
+	if m.level < LevelHolds {
 		return Result{Code: Invalid}
-	case !ok:
+	}
+	queue, ok := m.queueNames[c.Queue]
+	if !ok {
 		return Result{Code: NoSuchQueue}
 	}
-	h := q.holds.get(c.Target)
-	if h != nil {
-		m.holds.end(m, h)
+
+	// A missing hold is not an error: it may just have ended by itself.
+	var lifted uint64
+	if hold := queue.holds.get(c.Target); hold != nil {
+		m.holds.end(m, hold)
+		lifted = 1
 	}
-	return Result{Items: []Item{{Other: uint64(b2i(h != nil))}}}
+	return Result{Items: []Item{{Other: lifted}}}
 }

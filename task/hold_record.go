@@ -47,7 +47,8 @@ func (c *LiftHold) decode(r *reader) {
 	c.Target = r.holdTarget()
 }
 
-// appendRevoke encodes an outcome's Revoke, followed by its Hold if it has one.
+// appendRevoke encodes an outcome's Revoke, followed by its Hold if it has one. The high bit of the
+// first byte says whether it does.
 func (o *Outcome) appendRevoke(b []byte) []byte {
 	b = appendFlagged(b, byte(o.Revoke), o.Hold != nil)
 	if o.Hold != nil {
@@ -79,11 +80,11 @@ func (r *reader) keyLimits() KeyLimits {
 func (c *SetKeyLimits) encode(b []byte) []byte {
 	b = appendBytes(b, c.Queue)
 	b = appendUint(b, uint64(len(c.Keys)))
-	for _, k := range c.Keys {
-		b = appendBytes(b, k.Key)
-		b = appendBool(b, k.SetMaxRunning)
-		b = appendBool(b, k.SetRate)
-		b = k.Limits.append(b)
+	for _, change := range c.Keys {
+		b = appendBytes(b, change.Key)
+		b = appendBool(b, change.SetMaxRunning)
+		b = appendBool(b, change.SetRate)
+		b = change.Limits.append(b)
 	}
 	return b
 }
@@ -121,8 +122,8 @@ func (h *hold) hashNow(m *Machine) uint64 {
 
 // appendRecord encodes the hold that has a key. It returns nil if there is none.
 func (t *holdTable) appendRecord(b []byte, key uniqueKey) []byte {
-	if h := t.byStored[key]; h != nil {
-		return h.append(b)
+	if hold := t.byStored[key]; hold != nil {
+		return hold.append(b)
 	}
 	return nil
 }

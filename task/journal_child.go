@@ -1,120 +1,173 @@
 package task
 
-import (
-	"cmp"
-	"strings"
-)
+import "strings"
 
-// A child is an ordinary task whose cold fields name the task that spawned it. Its outcome is copied to that task's journal.
+// A child is an ordinary task whose cold fields name the task that spawned it, its parent. The
+// parent's journal has an entry with the child's ID, to which the child's outcome is copied.
+// Cancellation flows the other way, from the parent to its children.
+//
+// Invariant: a task has flagChild exactly if its cold fields name a parent.
+//
+// An import or a repair can break the link in either direction, so an ID alone proves nothing; see
+// liveChild.
 
-// canBeChild reports whether t may be spawned as a child: enqueuing it must either fail or create a new task that depends on no other task.
+// canBeChild reports whether the task may be spawned as a child: enqueuing it must either fail or
+// create a new task that depends on no other task.
 func (t *NewTask) canBeChild() bool {
-	return len(t.DependsOn) == 0 && !t.usesGraph() && len(t.Steps) == 0 && t.RetryOf == 0 &&
-		(t.UniqueKey == "" || t.UniqueMode == UniqueReject || t.UniqueMode == UniqueReplace)
+	independent := len(t.DependsOn) == 0 && !t.usesGraph()
+	fresh := len(t.Steps) == 0 && t.RetryOf == 0
+	// The other unique modes can return an existing task.
+	createsOrFails := t.UniqueKey == "" ||
+		t.UniqueMode == UniqueReject ||
+		t.UniqueMode == UniqueReplace
+	return independent && fresh && createsOrFails
 }
 
 // spawn creates a child of a running task.
-func (m *Machine) spawn(parent *record, name string, t *NewTask) Item {
-	child, st := *t, m.stepStateOf(parent)
-	child.Inherits = st.inheritanceOfChild(name)
-	child.SpawnedBy, child.AddedBy = parent.id, LeaseRef{ID: parent.id, Token: m.tasks.extra(parent).token}
+func (m *Machine) spawn(parent *record, name string, task *NewTask) Item {
+	steps := m.stepStateOf(parent)
+	child := *task
+	child.Inherits = steps.inheritanceOfChild(name)
+	child.SpawnedBy = parent.id
+	child.AddedBy = LeaseRef{ID: parent.id, Token: m.tasks.extra(parent).token}
 	return m.accept(&child)
 }
 
-// spawnerOf returns the task that spawned r, or 0.
-func (m *Machine) spawnerOf(r *record) ID {
-	if r.flags&flagChild == 0 {
+// spawnerOf returns the task that spawned rec, or 0.
+func (m *Machine) spawnerOf(rec *record) ID {
+	if rec.flags&flagChild == 0 {
 		return 0
 	}
-	return m.coldOf(r).spawner
+	return m.coldOf(rec).spawner
 }
 
-// liveChild returns the task of a child entry, if that task is live. After an import, the ID in the entry may belong to an unrelated task,
-// or be lower than the parent's ID. A child must be younger than its parent, so that imported tasks cannot form a cycle.
-func (m *Machine) liveChild(parent *record, e entry) *record {
-	s := m.index.get(e.child())
-	if s == 0 {
+// liveChild returns the task of a child entry, if that task is live. After an import, the ID in the
+// entry may belong to an unrelated task, or be lower than the parent's ID. A child must be younger
+// than its parent, so that imported tasks cannot form a cycle.
+func (m *Machine) liveChild(parent *record, entry entry) *record {
+	slot := m.index.get(entry.child())
+	if slot == 0 {
 		return nil
 	}
-	child := m.tasks.at(s)
+	child := m.tasks.at(slot)
 	if m.spawnerOf(child) != parent.id || !child.youngerThan(parent) {
 		return nil
 	}
 	return child
 }
 
-func (r *record) youngerThan(o *record) bool {
-	return cmp.Or(cmp.Compare(r.enqueued, o.enqueued), cmp.Compare(r.id, o.id)) > 0
+// youngerThan reports whether r was enqueued after other. The IDs break a tie.
+func (r *record) youngerThan(other *record) bool {
+	if r.enqueued != other.enqueued {
+		return r.enqueued > other.enqueued
+	}
+	return r.id > other.id
 }
 
 // deathText is the error of a dead letter, as its parent sees it.
-func (m *Machine) deathText(r *record) string {
-	return deathText(m.tasks.extra(r).reason, m.coldOf(r).errors)
+func (m *Machine) deathText(rec *record) string {
+	return deathText(m.tasks.extra(rec).reason, m.coldOf(rec).errors)
 }
 
+// deathText returns a copy of the last error's message or, without one, describes the reason.
 func deathText(why Reason, errors []AttemptError) string {
-	if n := len(errors); n > 0 && errors[n-1].Message != "" {
-		return strings.Clone(errors[n-1].Message)
+	if len(errors) > 0 {
+		last := &errors[len(errors)-1]
+		if last.Message != "" {
+			return strings.Clone(last.Message)
+		}
 	}
 	return "the task is a dead letter: " + why.String()
 }
 
-// childEnded records the outcome of a child in its parent's journal.
-func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
-	s := m.index.get(parent)
-	if s == 0 {
+// childEnded records the outcome of a child in its parent's journal, and resumes the parent if that
+// ends its wait.
+func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byte) {
+	slot := m.index.get(parentID)
+	if slot == 0 {
 		return
 	}
-	r := m.tasks.at(s)
-	own, earlier, racing := m.journalOf(r).findChild(child)
-	if racing && own != 0 { // a deadline that has passed comes first
-		m.expireEntries(s, r)
-		own, earlier, _ = m.journalOf(r).findChild(child)
+	parent := m.tasks.at(slot)
+
+	offset, stale, racing := m.journalOf(parent).findChild(childID)
+	if racing && offset != 0 {
+		// A deadline that has passed wins the race, even if its timer has not fired yet. Ending
+		// entries can move the others, so find the child again.
+		m.expireEntries(slot, parent)
+		offset, stale, _ = m.journalOf(parent).findChild(childID)
 	}
-	if own == 0 {
+	if offset == 0 {
 		return
 	}
-	timedOut := m.isWaitOver(r)
-	j := m.journalOf(r)
-	e := j.at(own)
-	// An operator may retry a child before its parent. If the child then completes, its result replaces the unhandled failure.
-	follows := state == EntryDone && e.state() == EntryFailed && j.unhandled(e)
-	if follows && m.level >= LevelStepRules {
-		j = m.undoChildFailure(s, r, j, own)
-		e = j.at(own)
+	timedOut := m.isWaitOver(parent) // even without this child's outcome
+
+	journal := m.recordChildOutcome(slot, parent, offset, state, value)
+	if stale != 0 && journal.at(stale).state() == EntryPending {
+		m.finishEntry(slot, parent, journal, stale, EntryFailed, []byte(lostChild))
 	}
-	if e.state() == EntryPending || follows && r.state == DeadLetter {
-		j = m.finishEntry(s, r, j, own, state, value)
-	}
-	if earlier != 0 && j.at(earlier).state() == EntryPending {
-		m.finishEntry(s, r, j, earlier, EntryFailed, []byte(lostChild))
-	}
+
 	if racing {
-		m.decideRaces(s, r)
+		m.decideRaces(slot, parent)
 	}
-	m.resumeAnswered(s, r, timedOut)
+	m.resumeAnswered(slot, parent, timedOut)
 }
 
-// findChild returns the offsets of a child's entry and of an earlier entry with the same ID, which was copied from another cluster. Either
-// may be 0. It also reports whether a race is pending.
-func (j journal) findChild(id ID) (own, earlier int, racing bool) {
-	for offset, e := range j.all() {
-		if racing = racing || e.isOpenRace(); e.child() == id {
-			earlier, own = own, offset
+// recordChildOutcome ends the child entry at offset, and returns the journal, which may have moved.
+//
+// An entry keeps its first outcome, with one exception. An operator may retry a child before its
+// parent. If the child then completes, its result replaces a failure that the parent has not
+// handled.
+func (m *Machine) recordChildOutcome(
+	slot slot, parent *record, offset int, state EntryState, value []byte,
+) journal {
+	journal := m.journalOf(parent)
+	entry := journal.at(offset)
+
+	recovered := state == EntryDone && entry.state() == EntryFailed && journal.unhandled(entry)
+	if recovered && m.level >= LevelStepRules {
+		journal = m.undoChildFailure(slot, parent, journal, offset)
+		entry = journal.at(offset)
+	}
+
+	replacesFailure := recovered && parent.state == DeadLetter
+	if entry.state() == EntryPending || replacesFailure {
+		journal = m.finishEntry(slot, parent, journal, offset, state, value)
+	}
+	return journal
+}
+
+// findChild returns the offsets of a child's own entry and of a stale one: an earlier entry with
+// the same ID, which was copied from another cluster. Either may be 0. It also reports whether a
+// race is pending.
+func (j journal) findChild(id ID) (own, stale int, racing bool) {
+	for offset, entry := range j.all() {
+		if entry.isOpenRace() {
+			racing = true
+		}
+		if entry.child() == id {
+			stale = own
+			own = offset
 		}
 	}
-	return own, earlier, racing
+	return own, stale, racing
 }
 
+// lostChild is the error of an entry whose child can no longer report an outcome.
 const lostChild = "the task is no longer live, and its outcome is unknown"
 
-// failLostChildren ends the pending entries whose children cannot report any more, as after an import or a repair.
-func (m *Machine) failLostChildren(s slot, r *record) {
-	m.finishEntries(s, r, func(e entry) (EntryState, string) {
-		if e.kind() != EntryChild || e.deadline() != 0 { // a child with a deadline may still be imported
+// failLostChildren ends the pending entries whose children cannot report any more, as after an
+// import or a repair.
+func (m *Machine) failLostChildren(slot slot, rec *record) {
+	m.finishEntries(slot, rec, func(entry entry) (EntryState, string) {
+		if entry.kind() != EntryChild {
 			return EntryPending, ""
 		}
-		switch child := m.liveChild(r, e); {
+		if entry.deadline() != 0 { // the child may still be imported
+			return EntryPending, ""
+		}
+
+		child := m.liveChild(rec, entry)
+		switch {
 		case child == nil:
 			return EntryFailed, lostChild
 		case child.state == DeadLetter:
@@ -124,13 +177,14 @@ func (m *Machine) failLostChildren(s slot, r *record) {
 	})
 }
 
-// abandon has the next Tick cancel the child of an entry, even if the child is a dead letter, which could otherwise be retried. Deferring
-// the cancellation bounds the work of one command for any tree of tasks.
-func (m *Machine) abandon(parent *record, e entry) {
-	if e.state() != EntryPending && e.state() != EntryFailed {
+// abandon has the next Tick cancel the child of an entry, even if the child is a dead letter, which
+// could otherwise be retried. Deferring the cancellation bounds the work of one command for any
+// tree of tasks.
+func (m *Machine) abandon(parent *record, entry entry) {
+	if entry.state() != EntryPending && entry.state() != EntryFailed {
 		return
 	}
-	if child := m.liveChild(parent, e); child != nil {
+	if child := m.liveChild(parent, entry); child != nil {
 		m.abandoned = append(m.abandoned, child.id)
 	}
 }
@@ -139,38 +193,56 @@ func (m *Machine) abandon(parent *record, e entry) {
 func (m *Machine) Abandoned() []ID { return append([]ID(nil), m.abandoned...) }
 
 // abandonChildren propagates the cancellation of a task.
-func (m *Machine) abandonChildren(r *record) {
-	for _, e := range m.journalOf(r).all() {
-		m.abandon(r, e)
+func (m *Machine) abandonChildren(rec *record) {
+	for _, e := range m.journalOf(rec).all() {
+		m.abandon(rec, e)
 	}
 }
 
-// stepAbandoned cancels abandoned children, depth first, so that the list stays short. A child that is being cancelled
-// gracefully keeps its grace period.
+// stepAbandoned cancels abandoned children, depth first, so that the list stays short. A child that
+// is being cancelled gracefully keeps its grace period.
 func (m *Machine) stepAbandoned() {
-	for ; len(m.abandoned) > 0 && m.budget > 0; m.budget-- {
+	for len(m.abandoned) > 0 && m.budget > 0 {
 		last := len(m.abandoned) - 1
-		s := m.index.get(m.abandoned[last])
-		if m.abandoned = m.abandoned[:last]; last == 0 {
-			m.abandoned = nil
+		id := m.abandoned[last]
+		m.abandoned = m.abandoned[:last]
+		if last == 0 {
+			m.abandoned = nil // frees the array
 		}
-		if s == 0 {
-			continue
-		}
-		r := m.tasks.at(s)
-		if r.flags&flagChild == 0 || m.windDown(s, r) {
-			continue
-		}
-		if r.state == Running {
-			m.revoke(r, RevokedCancelled)
-		}
-		m.toFinished(s, r, Cancelled, ReasonParentCancelled, nil)
+
+		m.cancelAbandoned(id)
+		m.budget--
 	}
 }
 
-// addsToBatch reports whether the given lease is the current lease of a task in b. Such a task may add tasks after the batch is closed,
-// unless the batch is cancelled.
-func (m *Machine) addsToBatch(by LeaseRef, b *batch) bool {
-	s := m.index.get(by.ID)
-	return s != 0 && !b.cancelled && m.heldUnder(m.tasks.at(s), by.Token) && m.isInBatch(m.tasks.at(s), b.id)
+// cancelAbandoned cancels a child that is still live, which abandons its own children in turn.
+func (m *Machine) cancelAbandoned(id ID) {
+	slot := m.index.get(id)
+	if slot == 0 {
+		return
+	}
+	child := m.tasks.at(slot)
+	if child.flags&flagChild == 0 {
+		return
+	}
+
+	graceful := m.windDown(slot, child)
+	if graceful {
+		return
+	}
+	if child.state == Running {
+		m.revoke(child, RevokedCancelled)
+	}
+	m.toFinished(slot, child, Cancelled, ReasonParentCancelled, nil)
+}
+
+// addsToBatch reports whether the given lease is the current lease of a task in the batch. Such a
+// task may add tasks after the batch is closed, unless the batch is cancelled.
+func (m *Machine) addsToBatch(by LeaseRef, batch *batch) bool {
+	slot := m.index.get(by.ID)
+	if slot == 0 || batch.cancelled {
+		return false
+	}
+	adder := m.tasks.at(slot)
+	return m.heldUnder(adder, by.Token) && m.isInBatch(adder, batch.id)
 }

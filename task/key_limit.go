@@ -2,44 +2,56 @@ package task
 
 import "strings"
 
-// KeyLimits are the limits of one fair key. A zero field means that the queue's KeyMaxRunning or KeyRate applies.
+// A queue's KeyMaxRunning and KeyRate apply to each of its named fair keys. This file lets a single
+// key override them, for example to give one customer a higher rate. limitFairKey enforces
+// whichever limits apply.
+//
+// Invariant: fairKey.own is nil or has a nonzero limit, and queue.limitedKeys has exactly the keys
+// for which it is not nil.
+
+// KeyLimits are the limits of one fair key. A zero field means that the queue's KeyMaxRunning or
+// KeyRate applies.
 type KeyLimits struct {
-	MaxRunning uint32
-	Rate       Rate
+	MaxRunning uint32 // how many of its tasks may run at once
+	Rate       Rate   // how fast its tasks may be leased
 }
 
 // KeyChange changes the selected limits of a fair key, which must not be empty.
 type KeyChange struct {
-	Key                    string
-	SetMaxRunning, SetRate bool
-	Limits                 KeyLimits
+	Key           string
+	SetMaxRunning bool // whether to apply Limits.MaxRunning
+	SetRate       bool // whether to apply Limits.Rate
+	Limits        KeyLimits
 }
 
 // SetKeyLimits changes the limits of some fair keys. It creates the queue if necessary.
 type SetKeyLimits struct {
 	Queue string
 	Keys  []KeyChange
-	// Team is the team that the leader charges for the limits; see Machine.AdmitsControls. It is not written to the log.
+	// Team is the team that the leader charges for the limits; see Machine.AdmitsControls. It is
+	// not written to the log.
 	Team Team
 }
 
 // apply returns the limits that result from the change.
-func (c *KeyChange) apply(l KeyLimits) KeyLimits {
+func (c *KeyChange) apply(limits KeyLimits) KeyLimits {
 	if c.SetMaxRunning {
-		l.MaxRunning = c.Limits.MaxRunning
+		limits.MaxRunning = c.Limits.MaxRunning
 	}
 	if c.SetRate {
-		l.Rate = c.Limits.Rate
+		limits.Rate = c.Limits.Rate
 	}
-	if l.Rate.IsZero() {
-		l.Rate = Rate{}
+	if limits.Rate.IsZero() {
+		// Clear the other fields of the rate too, so that "no limits" is always KeyLimits{}.
+		limits.Rate = Rate{}
 	}
-	return l
+	return limits
 }
 
+// compare orders queue.limitedKeys by name.
 func (t *fairKey) compare(key string) int { return strings.Compare(t.at.key, key) }
 
-// ownLimits returns the limits that were set for a key, which may be nil.
+// ownLimits returns the limits that were set for the key. A nil key has none.
 func (t *fairKey) ownLimits() KeyLimits {
 	if t == nil || t.own == nil {
 		return KeyLimits{}
@@ -47,19 +59,20 @@ func (t *fairKey) ownLimits() KeyLimits {
 	return *t.own
 }
 
-// maxRunning and rate return the limits that apply to a key of the queue q.
-func (t *fairKey) maxRunning(q *queue) uint32 {
+// maxRunning returns the key's own limit on running tasks, or else its queue's. 0 means no limit.
+func (t *fairKey) maxRunning(queue *queue) uint32 {
 	if t.own != nil && t.own.MaxRunning > 0 {
 		return t.own.MaxRunning
 	}
-	return q.settings.KeyMaxRunning
+	return queue.settings.KeyMaxRunning
 }
 
-func (t *fairKey) rate(q *queue) Rate {
+// rate returns the key's own rate limit, or else its queue's.
+func (t *fairKey) rate(queue *queue) Rate {
 	if t.own != nil && !t.own.Rate.IsZero() {
 		return t.own.Rate
 	}
-	return q.settings.KeyRate
+	return queue.settings.KeyRate
 }
 
 func (*SetKeyLimits) opcode() opcode      { return opSetKeyLimits }
@@ -67,43 +80,67 @@ func (*SetKeyLimits) level() uint32       { return LevelHolds }
 func (*SetKeyLimits) creates() creation   { return creation{} }
 func (c *SetKeyLimits) needs(w *needWalk) { w.controls(c, NeedNew) }
 
+// apply makes all of the changes or, if one is invalid, none.
 func (c *SetKeyLimits) apply(m *Machine) Result {
-	valid := m.level >= LevelHolds
-	for i := range c.Keys {
-		valid = valid && c.Keys[i].Key != ""
-	}
-	if !valid {
+	if m.level < LevelHolds {
 		return Result{Code: Invalid}
 	}
-	q, code := m.queueFor(c.Queue)
+	for _, change := range c.Keys {
+		if change.Key == "" {
+			return Result{Code: Invalid}
+		}
+	}
+	queue, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
 	}
+
 	for i := range c.Keys {
-		t := m.fairKeyFor(q, c.Keys[i].Key)
-		q.setOwnLimits(m, t, c.Keys[i].apply(t.ownLimits()))
-		t.limit.clamp(t.rate(q), m.now)
-		m.touchFairKey(t)
-		m.limitFairKey(t)
-		m.dropFairKeyIfUnused(t)
+		queue.changeKeyLimits(m, &c.Keys[i])
 	}
-	m.dirty.bytes += len(c.Keys) * recordOverhead
+	m.dirty.bytes += len(c.Keys) * recordOverhead // each key is a record in the next checkpoint
 	return Result{}
 }
 
-// setOwnLimits stores the limits of a key, without applying them.
-func (q *queue) setOwnLimits(m *Machine, t *fairKey, limits KeyLimits) {
-	limited := limits != KeyLimits{}
-	change := b2i(limited) - b2i(t.own != nil)
-	if t.own = nil; limited {
-		t.own = &limits
+// changeKeyLimits stores the new limits of a key, and enforces them from its next lease on.
+func (q *queue) changeKeyLimits(m *Machine, change *KeyChange) {
+	key := m.fairKeyFor(q, change.Key)
+	limits := change.apply(key.ownLimits())
+	q.setOwnLimits(m, key, limits)
+
+	// A key whose rate has risen must not keep waiting at its old rate.
+	key.limit.clamp(key.rate(q), m.now)
+	m.touchFairKey(key)
+	m.limitFairKey(key)
+
+	// The key may have existed only for the limits that were just removed.
+	m.dropFairKeyIfUnused(key)
+}
+
+// setOwnLimits stores the limits of a key and accounts for their memory, without enforcing them.
+// Zero limits return the key to those of its queue.
+func (q *queue) setOwnLimits(m *Machine, key *fairKey, limits KeyLimits) {
+	wasLimited := key.own != nil
+	isLimited := limits != KeyLimits{}
+	if isLimited {
+		key.own = &limits
+	} else {
+		key.own = nil
 	}
+
+	name := key.at.key
+	delta := 0 // in the number of limited keys
 	switch {
-	case change > 0:
-		q.limitedKeys.add(t.at.key, t)
-	case change < 0:
-		q.limitedKeys.remove(t.at.key)
+	case isLimited && !wasLimited:
+		q.limitedKeys.add(name, key)
+		delta = 1
+	case wasLimited && !isLimited:
+		q.limitedKeys.remove(name)
+		delta = -1
 	}
-	m.fairKeys.controlled += change * b2i(!t.held)
-	q.countControl(m, change*limitedKeyFootprint(t.at.key))
+
+	if !key.held { // a held key counts as controlled with or without limits
+		m.fairKeys.controlled += delta
+	}
+	q.countControl(m, delta*limitedKeyFootprint(name))
 }

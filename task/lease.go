@@ -6,234 +6,297 @@ import (
 	"strings"
 )
 
+// This file hands pending tasks to workers. Each task is selected in three steps: pick chooses one
+// of the session's queues, bestLane chooses a priority, and the ready tree supplies the best lane
+// of that priority. The task at the head of that lane is leased.
+//
+// ready_tree.go describes the stages, classes, shares and lanes. Nodes of the tree are referred to
+// by number, and 0 means none.
+
 func (*Lease) opcode() opcode    { return opLease }
 func (*Lease) level() uint32     { return BaseLevel }
 func (*Lease) creates() creation { return creation{} }
 func (*Lease) needs(*needWalk)   {}
 
-// apply leases pending tasks to a session, one at a time. It selects each task's queue by smooth weighted round robin, as in nginx: every
-// eligible queue gains its weight, and the queue with the highest total is selected and loses the sum of the weights. bestLane selects the
-// task within the queue.
+// apply leases pending tasks to a session, one at a time, because each lease can change which task
+// is next. It stops at the requested number, at the session's limit or at LeaseBytes.
 func (c *Lease) apply(m *Machine) Result {
-	s, ok := m.sessions.get(c.Session)
+	session, ok := m.sessions.get(c.Session)
 	if !ok {
 		return Result{Code: UnknownSession}
 	}
-	n := min(c.Max, s.freeSlots())
-	var res Result
-	results := map[ID][]byte{} // parent results, shared between the leased tasks
-	if n == 0 || m.suspended() {
-		return res
+	wanted := uint64(min(c.Max, session.freeSlots()))
+	if wanted == 0 || m.suspended() {
+		return Result{}
 	}
-	m.touchSession(s)
+
+	m.touchSession(session)
 	if len(m.patterns.all) > 0 {
 		m.leaseCandidates = append(m.leaseCandidates[:0], m.patterns.pending...)
 	}
-	place := m.sessions.byID[s.id]
+	owner := m.sessions.byID[session.id]
+
+	var result Result
 	if m.wantResults {
-		ready := uint32(min(m.pendingFor(s, uint64(n)), uint64(n)))
-		res.Leased = make([]Leased, 0, ready)
-		res.Items = make([]Item, 0, ready)
+		expected := min(m.pendingFor(session, wanted), wanted)
+		result.Leased = make([]Leased, 0, expected)
+		result.Items = make([]Item, 0, expected)
 	}
-	for size := 0; n > 0; n-- {
-		i, ok := m.next(s)
+
+	parentResults := map[ID][]byte{} // shared between the leased tasks
+	size := 0
+	for range wanted {
+		slot, ok := m.next(session)
 		if !ok {
 			break
 		}
-		r := m.tasks.at(i)
-		again := m.tasks.extra(r).token != 0
-		m.grant(i, r, place)
-		res.Items = append(res.Items, Item{ID: r.id, Other: m.lastToken, State: Running})
+		rec := m.tasks.at(slot)
+		redelivered := m.tasks.extra(rec).token != 0
+		m.grant(slot, rec, owner)
+
+		result.Items = append(result.Items, Item{ID: rec.id, Other: m.lastToken, State: Running})
 		if m.wantResults {
-			res.Leased = append(res.Leased, m.leased(r, results, again))
+			result.Leased = append(result.Leased, m.leased(rec, parentResults, redelivered))
 		}
-		if size += m.leaseBytes(r); size >= LeaseBytes && m.level >= levelByteBudgets {
-			res.Partial = true
+
+		size += m.leaseBytes(rec)
+		if size >= LeaseBytes && m.level >= levelByteBudgets {
+			result.Partial = true
 			break
 		}
 	}
-	return res
+	return result
 }
 
-func (m *Machine) grant(i slot, r *record, owner uint32) {
-	share := m.tree.at(r.owner).parent
-	m.chargeLease(m.queueOf(r), m.fairKeys.get(m.tree.at(share).key))
-	m.leave(i, r)
-	m.prepareUndo(r)
-	if r.flags&flagJournal != 0 {
-		m.expireEntries(i, r)
+// grant starts an attempt of a pending task. owner is the session's index in sessions.all.
+//
+// Invariant: the new token exceeds every earlier one, so it fences off the task's earlier attempts.
+func (m *Machine) grant(slot slot, rec *record, owner uint32) {
+	lane := m.tree.at(rec.owner) // the owner of a pending task is its lane
+	share := m.tree.at(lane.parent)
+	m.chargeLease(m.queueOf(rec), m.fairKeys.get(share.key))
+
+	m.leave(slot, rec)
+	m.prepareUndo(rec)
+	if rec.flags&flagJournal != 0 {
+		m.expireEntries(slot, rec)
 	}
+
 	m.lastToken++
-	r.owner = owner
-	x := m.tasks.extend(r)
-	x.token = m.lastToken
-	x.attempt = increment(x.attempt, m.level)
-	x.started = m.now
-	x.at, x.basis = 0, basisNone
+	rec.owner = owner
+	extra := m.tasks.extend(rec)
+	extra.token = m.lastToken
+	extra.attempt = increment(extra.attempt, m.level)
+	extra.started = m.now
+	extra.at = 0
+	extra.basis = basisNone
 	if m.level >= levelTTLEndsAtLease {
-		x.expires = 0 // the task started before its TTL ended
+		extra.expires = 0 // the task started before its TTL ended
 	}
-	if timeout := m.tasks.shape(r).timeout; timeout > 0 {
-		x.at = after(m.now, Duration(timeout)*1000)
+	if timeout := m.tasks.shape(rec).timeout; timeout > 0 {
+		extra.at = after(m.now, Duration(timeout)*millisecond)
 	}
-	if r.flags&flagOrdered != 0 {
-		r.flags |= flagHolds
+	if rec.flags&flagOrdered != 0 {
+		rec.flags |= flagHolds // it keeps its singleton key between attempts
 	}
-	m.transit(i, r, Running)
-	if key := m.keysOf(r).sticky; key != "" {
-		m.recordSticky(m.queueOf(r), key, m.sessions.all[owner], x.token)
+	m.transit(slot, rec, Running)
+
+	if key := m.keysOf(rec).sticky; key != "" {
+		m.recordSticky(m.queueOf(rec), key, m.sessions.all[owner], extra.token)
 	}
 }
 
-// next returns the task that the session receives next. It removes any selected task that a purge or cancellation covers. If those removals
-// use up the budget, it returns false and announces the queue, so that the dispatcher tries again.
-func (m *Machine) next(s *session) (slot, bool) {
+// next returns the task that the session receives next. It removes any selected task that a purge
+// or cancellation covers. If those removals use up the budget, it returns false and announces the
+// queue, so that the dispatcher tries again.
+func (m *Machine) next(session *session) (slot, bool) {
 	for {
-		l, ok := m.pick(s)
+		lane, ok := m.pick(session)
 		if !ok {
 			return 0, false
 		}
-		i := m.tree.at(l).head
-		r := m.tasks.at(i)
-		q := m.queueOf(r)
-		if !m.sweep(i, r) {
-			return i, true
+		head := m.tree.at(lane).head
+		rec := m.tasks.at(head)
+		queue := m.queueOf(rec) // before sweep frees the record
+		removed := m.sweep(head, rec)
+		if !removed {
+			return head, true
 		}
-		if m.budget--; m.budget <= 0 {
-			m.announce(q)
+
+		m.budget--
+		if m.budget <= 0 {
+			m.announce(queue)
 			return 0, false
 		}
 	}
 }
 
 // pick returns the lane whose first task the session receives next.
-func (m *Machine) pick(s *session) (uint32, bool) {
-	best, bestLane, total := -1, uint32(0), int64(0)
-	for i := range s.queues {
-		sq := &s.queues[i]
-		l := m.entryLane(s, i)
-		if l == 0 {
+//
+// It selects the queue by smooth weighted round robin, as in nginx: every eligible queue gains its
+// weight, and the queue with the highest total is selected and loses the sum of the weights. Queues
+// a and b with weights 2 and 1 are served in the order a, b, a.
+func (m *Machine) pick(session *session) (uint32, bool) {
+	var (
+		best        *servedQueue
+		bestLane    uint32
+		totalWeight int64
+	)
+	for i := range session.queues {
+		served := &session.queues[i]
+		lane := m.entryLane(session, i)
+		if lane == 0 {
 			continue
 		}
-		sq.current += sq.weight
-		total += sq.weight
-		if best < 0 || sq.current > s.queues[best].current {
-			best, bestLane = i, l
+		served.current += served.weight
+		totalWeight += served.weight
+		if best == nil || served.current > best.current {
+			best = served
+			bestLane = lane
 		}
 	}
-	if best < 0 {
+	if best == nil {
 		return 0, false
 	}
-	sq := &s.queues[best]
-	sq.current -= total
-	if sq.pattern != nil {
-		sq.last = m.tasks.shape(m.tasks.at(m.tree.at(bestLane).head)).queue
+
+	best.current -= totalWeight
+	if best.pattern != nil {
+		// The pattern's next turn starts after this queue.
+		head := m.tasks.at(m.tree.at(bestLane).head)
+		best.last = m.tasks.shape(head).queue
 	}
 	return bestLane, true
 }
 
-// entryLane returns the next lane for s.queues[i], or 0 if it has no eligible task. The queues of a pattern take turns. A pattern can match
-// thousands of queues, so a queue without an eligible task is skipped for the rest of the command.
-func (m *Machine) entryLane(s *session, i int) (lane uint32) {
-	m.eachOf(m.leaseCandidates, s, i, func(q *queue) bool {
-		if s.freeSlotsIn(&s.queues[i], q) > 0 {
-			lane, _ = m.bestLane(s, q)
+// entryLane returns the next lane for session.queues[i], or 0 if it has no eligible task. The
+// queues of a pattern take turns. A pattern can match thousands of queues, so a queue without an
+// eligible task is skipped for the rest of the command.
+func (m *Machine) entryLane(session *session, i int) (lane uint32) {
+	m.eachOf(m.leaseCandidates, session, i, func(queue *queue) bool {
+		if session.freeSlotsIn(&session.queues[i], queue) > 0 {
+			lane, _ = m.bestLane(session, queue)
 		}
 		if lane == 0 {
-			m.leaseCandidates.remove(q.number)
+			m.leaseCandidates.remove(queue.number)
 		}
 		return lane == 0
 	})
 	return lane
 }
 
-// bestLane returns the lane of q that serves the session next. It considers only tasks with a kind and required labels that suit the
-// session, and orders them by priority (adjusted for waiting time if aging is enabled), and then by tree.less. It passes
-// over tasks that may not share a worker with those that the session holds; see isolation.go.
-func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
-	if q.freeSlots() == 0 {
+// bestLane returns the lane of a queue that serves the session next. It considers only tasks with a
+// kind and required labels that suit the session, and orders them by priority (adjusted for waiting
+// time if aging is enabled), and then by tree.less. It passes over tasks that may not share a
+// worker with those that the session holds; see isolation.go.
+func (m *Machine) bestLane(session *session, queue *queue) (uint32, bool) {
+	if queue.freeSlots() == 0 {
 		return 0, false
 	}
-	best, bestAge := uint32(0), Duration(0)
-	admitted := m.admitted(s)
-	for mask := m.openTo(s, q, admitted); mask != 0; {
-		p := uint8(bits.Len16(mask) - 1)
-		mask &^= 1 << p
-		begun, other := m.bestClasses(s, q, admitted, p)
-		c := m.tree.better(begun, other)
-		if c == 0 {
+
+	var best uint32
+	var bestAge Duration
+	admitted := m.admitted(session)
+	for mask := m.openTo(session, queue, admitted); mask != 0; {
+		priority := uint8(bits.Len16(mask) - 1) // the highest that remains
+		mask &^= 1 << priority
+
+		begun, other := m.bestClasses(session, queue, admitted, priority)
+		class := m.tree.better(begun, other)
+		if class == 0 {
 			continue
 		}
-		lane := m.tree.first(c)
-		if q.settings.PriorityAging == 0 {
-			return lane, true
+		lane := m.tree.first(class)
+		if queue.settings.PriorityAging == 0 {
+			return lane, true // without aging, no lower priority can win
 		}
-		age := max(m.ageOfFirst(q, begun), m.ageOfFirst(q, other)) // begun tasks must not hide the wait of those that they overtake
+
+		// Begun tasks must not hide the wait of those that they overtake.
+		age := max(m.ageOfFirst(queue, begun), m.ageOfFirst(queue, other))
 		if best == 0 || age > bestAge {
-			best, bestAge = lane, age
+			best = lane
+			bestAge = age
 		}
 	}
 	return best, best != 0
 }
 
 // age returns how long a task has been ready, plus the aging bonus for its priority.
-func (m *Machine) age(q *queue, r *record) Duration {
-	return m.now - first(m.tasks.extra(r).ready, r.enqueued) + Duration(m.tasks.shape(r).priority)*q.settings.PriorityAging
+func (m *Machine) age(queue *queue, rec *record) Duration {
+	readyAt := first(m.tasks.extra(rec).ready, rec.enqueued)
+	bonus := Duration(m.tasks.shape(rec).priority) * queue.settings.PriorityAging
+	return m.now - readyAt + bonus
 }
 
-// ageOfFirst returns the age of the task that is served next below a node. For node 0, it returns less than any age.
-func (m *Machine) ageOfFirst(q *queue, node uint32) Duration {
+// ageOfFirst returns the age of the task that is served next below a node. For node 0, it returns
+// less than any age.
+func (m *Machine) ageOfFirst(queue *queue, node uint32) Duration {
 	if node == 0 {
 		return math.MinInt64
 	}
 	lane := m.tree.at(m.tree.first(node))
-	return m.age(q, m.tasks.at(lane.head))
+	return m.age(queue, m.tasks.at(lane.head))
 }
 
 // openTo returns a bit mask of the priorities that may have tasks for the session.
-func (m *Machine) openTo(s *session, q *queue, admitted risks) (mask uint16) {
-	for _, st := range q.stages {
-		if !m.mayTake(s, st) {
+func (m *Machine) openTo(session *session, queue *queue, admitted risks) (mask uint16) {
+	for _, stage := range queue.stages {
+		if !m.mayTake(session, stage) {
 			continue
 		}
-		for k := range riskCount {
-			if admitted.has(k) {
-				mask |= st.nonEmpty[k]
+		for risk := range riskCount {
+			if admitted.has(risk) {
+				mask |= stage.nonEmpty[risk]
 			}
 		}
 	}
 	return mask
 }
 
-// bestClasses returns the classes of priority p that serve the session next, among the begun tasks and among the others. Either may be 0.
-func (m *Machine) bestClasses(s *session, q *queue, admitted risks, p uint8) (begun, other uint32) {
-	consider := func(c uint32) {
-		if isBegun(m.tree.at(c).order) {
-			begun = m.tree.better(begun, c)
+// bestClasses returns the classes of one priority that serve the session next, among the begun
+// tasks and among the others. Either may be 0.
+func (m *Machine) bestClasses(
+	session *session, queue *queue, admitted risks, priority uint8,
+) (begun, other uint32) {
+	consider := func(class uint32) {
+		if isBegun(m.tree.at(class).order) {
+			begun = m.tree.better(begun, class)
 		} else {
-			other = m.tree.better(other, c)
+			other = m.tree.better(other, class)
 		}
 	}
-	for _, st := range q.stages {
-		if !m.mayTake(s, st) {
+
+	for _, stage := range queue.stages {
+		if !m.mayTake(session, stage) {
 			continue
 		}
-		for k := range riskCount {
-			if st.nonEmpty[k]&(1<<p) == 0 || !admitted.has(k) {
+		for risk := range riskCount {
+			hasTasks := stage.nonEmpty[risk]&(1<<priority) != 0
+			if !hasTasks || !admitted.has(risk) {
 				continue
 			}
-			if front := st.heaps[k][p][0]; m.takesClass(s, front) {
+			front := stage.heaps[risk][priority][0]
+			if m.takesClass(session, front) {
 				consider(front)
 				continue
 			}
-			for _, name := range s.kinds {
+
+			// The best class has a kind that the session does not take. Try each kind that it does.
+			for _, name := range session.kinds {
 				kind, ok := m.kinds.numbers[name]
 				if !ok {
 					continue
 				}
-				key := classKey{queue: q.number, kind: kind, stage: st.number, risk: k, priority: p}
-				if c := m.tree.classes[key]; c != 0 && m.tree.at(c).place != 0 {
-					consider(c)
+				key := classKey{
+					queue:    queue.number,
+					kind:     kind,
+					stage:    stage.number,
+					risk:     risk,
+					priority: priority,
+				}
+				class := m.tree.classes[key]
+				isOpen := class != 0 && m.tree.at(class).place != 0
+				if isOpen {
+					consider(class)
 				}
 			}
 		}
@@ -252,99 +315,140 @@ func (q *queue) freeSlots() uint64 {
 	return math.MaxUint64
 }
 
-// pendingFor counts the tasks that are eligible for the session now. All isolated tasks together count as at most one, because a session
-// runs only one at a time. Once the count reaches the value enough, the remaining queues of a pattern are skipped.
-func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
-	if m.suspended() || s.draining {
+// pendingFor counts the tasks that are eligible for the session now. All isolated tasks together
+// count as at most one, because a session runs only one at a time. Once the count reaches the value
+// enough, the remaining queues of a pattern are skipped.
+func (m *Machine) pendingFor(session *session, enough uint64) (count uint64) {
+	if m.suspended() || session.draining {
 		return 0
 	}
-	admitted, isolated := m.admitted(s), false
-	for i := range s.queues {
-		m.eachPending(s, i, func(q *queue) bool {
-			free, ready := min(q.freeSlots(), s.freeSlotsIn(&s.queues[i], q)), uint64(0)
-			for _, st := range q.stages {
-				if free == 0 || !m.mayTake(s, st) {
+
+	admitted := m.admitted(session)
+	anyIsolated := false
+	for i := range session.queues {
+		m.eachPending(session, i, func(queue *queue) bool {
+			free := min(queue.freeSlots(), session.freeSlotsIn(&session.queues[i], queue))
+			var ready uint64
+			for _, stage := range queue.stages {
+				if free == 0 || !m.mayTake(session, stage) {
 					continue
 				}
-				for k := range riskCount {
-					switch {
-					case st.nonEmpty[k] == 0 || !admitted.has(k):
-					case m.conflicts(k).has(k):
-						isolated = isolated || m.countReady(s, st, k) > 0
-					default:
-						ready += m.countReady(s, st, k)
+				for risk := range riskCount {
+					if stage.nonEmpty[risk] == 0 || !admitted.has(risk) {
+						continue
+					}
+					isolated := m.conflicts(risk).has(risk)
+					if !isolated {
+						ready += m.countReady(session, stage, risk)
+					} else if !anyIsolated {
+						anyIsolated = m.countReady(session, stage, risk) > 0
 					}
 				}
 			}
-			n += min(ready, free)
-			return n < enough
+			count += min(ready, free)
+			return count < enough
 		})
 	}
-	if isolated {
-		n++
+	if anyIsolated {
+		count++
 	}
-	return n
+	return count
 }
 
-// countReady counts the eligible tasks of a stage that have risk k, and whose kinds the session accepts.
-func (m *Machine) countReady(s *session, st *stage, k risk) (n uint64) {
-	if len(s.kinds) == 0 {
-		return st.ready[k]
+// countReady counts the eligible tasks of a stage that have the given risk, and whose kinds the
+// session accepts.
+func (m *Machine) countReady(session *session, stage *stage, risk risk) (count uint64) {
+	if len(session.kinds) == 0 { // it accepts every kind
+		return stage.ready[risk]
 	}
-	for mask := st.nonEmpty[k]; mask != 0; mask &= mask - 1 {
-		for _, c := range st.heaps[k][bits.TrailingZeros16(mask)] {
-			if class := m.tree.at(c); s.takes(*m.kinds.at(class.index)) {
-				n += uint64(class.count)
+	for mask := stage.nonEmpty[risk]; mask != 0; mask &= mask - 1 {
+		priority := bits.TrailingZeros16(mask)
+		for _, number := range stage.heaps[risk][priority] {
+			class := m.tree.at(number)
+			if session.takes(*m.kinds.at(class.index)) {
+				count += uint64(class.count)
 			}
 		}
 	}
-	return n
+	return count
 }
 
-// leased returns a copy of the task data that a worker needs.
-func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
-	s, x := m.tasks.shape(r), m.tasks.extra(r)
-	l := Leased{
-		ID: r.id, Token: x.token, Queue: m.queueOf(r).name, Kind: m.kindOf(r),
-		Attempt: x.attempt, MaxAttempts: s.maxAttempts, Priority: s.priority, WorkerDeaths: x.deaths,
-		Timeout: Duration(s.timeout) * 1000, EnqueuedAt: r.enqueued, Redelivered: again, AttemptsLeft: m.attemptsLeft(r),
+// leased returns a copy of the task data that a worker needs. The copy is sent after Apply returns,
+// so it must not alias the arena.
+func (m *Machine) leased(rec *record, parentResults map[ID][]byte, redelivered bool) Leased {
+	shape := m.tasks.shape(rec)
+	extra := m.tasks.extra(rec)
+	lease := Leased{
+		ID:           rec.id,
+		Token:        extra.token,
+		Queue:        m.queueOf(rec).name,
+		Kind:         m.kindOf(rec),
+		Attempt:      extra.attempt,
+		MaxAttempts:  shape.maxAttempts,
+		Priority:     shape.priority,
+		WorkerDeaths: extra.deaths,
+		Timeout:      Duration(shape.timeout) * millisecond,
+		EnqueuedAt:   rec.enqueued,
+		Redelivered:  redelivered,
+		AttemptsLeft: m.attemptsLeft(rec),
 	}
+
 	switch {
-	case r.payload != 0:
-		l.Payload = append([]byte(nil), m.arena.get(r.payload, int(r.payloadLen))...)
-	case r.payloadLen > 0:
-		l.PayloadOnDisk = true
+	case rec.payload != 0:
+		payload := m.arena.get(rec.payload, int(rec.payloadLen))
+		lease.Payload = append([]byte(nil), payload...)
+	case rec.payloadLen > 0:
+		lease.PayloadOnDisk = true // the caller reads it from the state file
 	}
-	l.Parents = m.outcomes(r, results)
+	lease.Parents = m.outcomes(rec, parentResults)
+
 	if m.level >= LevelStepRules {
-		l.FeatureLevel = m.level
+		lease.FeatureLevel = m.level
 	}
 	if m.level >= levelOneDeath {
-		l.MaxWorkerDeaths = s.maxDeaths
+		lease.MaxWorkerDeaths = shape.maxDeaths
 	}
 	if m.level >= LevelRun {
-		l.Backoff = m.queueOf(r).settings.Backoff
+		lease.Backoff = m.queueOf(rec).settings.Backoff
 	}
-	if r.cold != 0 {
-		c := m.coldOf(r)
-		if m.level >= LevelRun && !c.backoff.IsZero() {
-			l.Backoff = c.backoff
-		}
-		l.FairKey, l.TraceContext = strings.Clone(c.fairKey), strings.Clone(c.trace)
-		l.Labels = cloneLabels(c.labels)
-		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
-		l.Batch, l.CallbackOf, l.Callback = c.batch, c.callbackOf, c.callback
-		l.Failure = c.failure.clone()
-		l.UnreachedFor = m.unreachedFor(c.unreached)
-		st := c.stepState()
-		l.KeyPrefix, l.CancelRequested = strings.Clone(st.keyPrefix), st.cancel.requested()
-		l.MaxAttempts = lastAttempt(s.maxAttempts, st.baseline)
-		if m.level >= LevelRun {
-			l.AttemptBaseline = l.MaxAttempts - s.maxAttempts
-		}
-		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
-			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
-		}
+	if rec.cold != 0 {
+		m.addColdFields(&lease, rec)
 	}
-	return l
+	return lease
+}
+
+// addColdFields copies a task's cold fields, including the first page of its journal, to its lease.
+func (m *Machine) addColdFields(lease *Leased, rec *record) {
+	cold := m.coldOf(rec)
+	if m.level >= LevelRun && !cold.backoff.IsZero() {
+		lease.Backoff = cold.backoff
+	}
+	lease.FairKey = strings.Clone(cold.fairKey)
+	lease.TraceContext = strings.Clone(cold.trace)
+	lease.Labels = cloneLabels(cold.labels)
+	lease.Schedule = strings.Clone(cold.tick.schedule)
+	lease.NominalTime = cold.tick.nominal
+	lease.Batch = cold.batch
+	lease.CallbackOf = cold.callbackOf
+	lease.Callback = cold.callback
+	lease.Failure = cold.failure.clone()
+	lease.UnreachedFor = m.unreachedFor(cold.unreached)
+
+	steps := cold.stepState()
+	lease.KeyPrefix = strings.Clone(steps.keyPrefix)
+	lease.CancelRequested = steps.cancel.requested()
+
+	// Progress restarts the count of failures, but the attempt number keeps increasing. The limit
+	// that the worker sees moves up with it.
+	maxAttempts := m.tasks.shape(rec).maxAttempts
+	lease.MaxAttempts = lastAttempt(maxAttempts, steps.baseline)
+	if m.level >= LevelRun {
+		lease.AttemptBaseline = lease.MaxAttempts - maxAttempts
+	}
+
+	if cold.journal.get(journalCount) > 0 || len(steps.iterations) > 0 {
+		skipNone := func(entry) bool { return false }
+		page := m.workerPage(rec, skipNone, 0, cold.journal.leasePageBytes())
+		lease.Journal = &page
+	}
 }

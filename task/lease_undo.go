@@ -3,14 +3,18 @@ package task
 // leaseUndo keeps what is needed to undo the leases of running tasks, for OutcomeUnstarted.
 //
 // Invariants:
-//   - A running task keeps the order that it had when it was pending. The order is 0 if the lease was granted below LevelUnstarted, and
-//     such a lease cannot be undone.
-//   - before has only running tasks, and no zero values. The first lease of a task without an expiry usually needs no entry.
+//   - A running task keeps the order that it had when it was pending. The order is 0 if the lease
+//     was granted below LevelUnstarted, and such a lease cannot be undone.
+//   - before has only running tasks, and no zero values. The first lease of a task without an
+//     expiry usually needs no entry.
 type leaseUndo struct {
 	before map[ID]beforeLease
-	// inProgress is set while undoLease changes a task's state. The lease then counts as no run and no slot time.
+	// inProgress is set while undoLease changes a task's state. The lease then counts as no run and
+	// no slot time. It is not a parameter, because every caller of leave and transit would have to
+	// pass it.
 	inProgress bool
-	// unreserved is also set if the task was not reserved before its lease. It must not now wait for the worker that has returned it.
+	// unreserved is also set if the task was not reserved before its lease. It must not now wait
+	// for the worker that has returned it.
 	unreserved bool
 }
 
@@ -53,64 +57,70 @@ func (u *leaseUndo) remember(id ID, p beforeLease) {
 }
 
 // prepareUndo is called for a task that has left its lane, before its lease is recorded.
-func (m *Machine) prepareUndo(r *record) {
+func (m *Machine) prepareUndo(rec *record) {
 	if m.level < LevelUnstarted {
-		r.order = 0
+		rec.order = 0
 		return
 	}
-	x := m.tasks.extra(r)
-	m.undo.remember(r.id, beforeLease{
-		token:    x.token,
-		started:  x.started,
-		expires:  x.expires,
-		basis:    x.basis,
-		holds:    r.flags&flagHolds != 0,
-		reserved: x.at != 0,
+	extra := m.tasks.extra(rec)
+	m.undo.remember(rec.id, beforeLease{
+		token:    extra.token,
+		started:  extra.started,
+		expires:  extra.expires,
+		basis:    extra.basis,
+		holds:    rec.flags&flagHolds != 0,
+		reserved: extra.at != 0,
 	})
 }
 
-// canUndo reports whether a lease can be undone. Steps and progress reports prove that the handler did start.
-func (m *Machine) canUndo(r *record, o *Outcome) bool {
-	return r.order != 0 && !o.UsedSteps && m.lastProgress(r) == m.tasks.extra(r).started
+// canUndo reports whether a lease can be undone. Steps and progress reports prove that the handler
+// did start.
+func (m *Machine) canUndo(rec *record, outcome *Outcome) bool {
+	return rec.order != 0 && !outcome.UsedSteps && m.lastProgress(rec) == m.tasks.extra(rec).started
 }
 
-// undoLease restores the fields that a task had before its lease, and returns its new state. Its fair key does not get its turn back.
-func (m *Machine) undoLease(s slot, r *record) State {
-	before := m.undo.before[r.id]
+// undoLease restores the fields that a task had before its lease, and returns its new state. Its
+// fair key does not get its turn back.
+func (m *Machine) undoLease(slot slot, rec *record) State {
+	before := m.undo.before[rec.id]
 	m.undo.inProgress = true
 	m.undo.unreserved = !before.reserved
 
-	m.refundRates(r)
-	m.leave(s, r)
+	m.refundRates(rec)
+	m.leave(slot, rec)
 	if !before.holds {
-		m.releaseSingleton(r, None)
+		m.releaseSingleton(rec, None)
 	}
-	x := m.tasks.extend(r)
-	x.attempt--
-	x.at = 0
-	x.token = before.token
-	x.started = before.started
-	x.expires = before.expires
-	x.basis = before.basis
-	m.transit(s, r, Pending)
+	extra := m.tasks.extend(rec)
+	extra.attempt--
+	extra.at = 0
+	extra.token = before.token
+	extra.started = before.started
+	extra.expires = before.expires
+	extra.basis = before.basis
+	m.transit(slot, rec, Pending)
 
 	m.undo.inProgress = false
 	m.undo.unreserved = false
-	if x.token == 0 && x.expires != 0 && x.expires <= m.now { // a Lease could take the task before the next Tick
-		return m.expireTask(s, r)
+
+	// Expire the task now, because a Lease could take it before the next Tick.
+	expired := extra.token == 0 && extra.expires != 0 && extra.expires <= m.now
+	if expired {
+		return m.expireTask(slot, rec)
 	}
 	return Pending
 }
 
-// refundRates returns the tokens that chargeLease took for a running task. Vacating the slot then reopens its fair key.
-func (m *Machine) refundRates(r *record) {
-	q := m.queueOf(r)
-	if q.limit != 0 {
-		q.limit.refund(q.settings.Rate)
-		m.limitQueue(q)
+// refundRates returns the tokens that chargeLease took for a running task. Vacating the slot then
+// reopens its fair key.
+func (m *Machine) refundRates(rec *record) {
+	queue := m.queueOf(rec)
+	if queue.limit != 0 {
+		queue.limit.refund(queue.settings.Rate)
+		m.limitQueue(queue)
 	}
-	if t := m.fairKeyOf(q, m.keysOf(r)); t.limit != 0 {
-		t.limit.refund(t.rate(q))
+	if t := m.fairKeyOf(queue, m.keysOf(rec)); t.limit != 0 {
+		t.limit.refund(t.rate(queue))
 		m.touchFairKey(t)
 	}
 }

@@ -2,12 +2,15 @@ package task
 
 import "github.com/rowlock/rowlock/internal/base/protocol"
 
-// This file names what each feature level allows. Code compares the cluster's level with one of these gates, never with a number.
+// This file names what each feature level allows. Code compares the cluster's level with one of
+// these gates, never with a number.
 //
-// A released level is frozen: its gates, and the branches for lower levels, remain because old logs replay through them.
+// A released level is frozen: its gates, and the branches for lower levels, remain because old logs
+// replay through them.
 
-// SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
-// state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
+// SupportedLevel is the highest feature level that this version supports. Every change to the
+// behavior of Apply, the record formats or the state hash must be gated by a new level. All members
+// then apply the log identically, whichever versions they run.
 const SupportedLevel = level11
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
@@ -19,8 +22,8 @@ const (
 	LevelMarkSilent uint32 = 2
 	// LevelChecksum introduces Checksum.
 	LevelChecksum uint32 = 2
-	// LevelFeatures enables schedules, workflows, batches, limits and fair keys, bulk operations, quotas, dead letter queues and
-	// debouncing.
+	// LevelFeatures enables schedules, workflows, batches, limits and fair keys, bulk operations,
+	// quotas, dead letter queues and debouncing.
 	LevelFeatures uint32 = 3
 )
 
@@ -31,7 +34,8 @@ const (
 
 	// levelEraseOnce: a finished task that is deleted twice is counted once.
 	levelEraseOnce = LevelCorrected
-	// levelMoveKeepsWindow: moving a task leaves its unique window in the original queue, and the task can move back.
+	// levelMoveKeepsWindow: moving a task leaves its unique window in the original queue, and the
+	// task can move back.
 	levelMoveKeepsWindow = LevelCorrected
 	// levelDuplicateJoinsBatch: a batch waits for the existing task that a unique key returns.
 	levelDuplicateJoinsBatch = LevelCorrected
@@ -45,17 +49,22 @@ const (
 	levelTTLFromRunTime = LevelCorrected
 	// levelTTLEndsAtLease: the first lease clears the TTL.
 	levelTTLEndsAtLease = LevelCorrected
-	// levelQuotaAfterReplace: the quota check of a workflow accounts for the tasks that it replaces.
+	// levelQuotaAfterReplace: the quota check of a workflow accounts for the tasks that it
+	// replaces.
 	levelQuotaAfterReplace = LevelCorrected
-	// levelStableRetentionAlarm: retention alarms use the same Tick budget before and after a restart.
+	// levelStableRetentionAlarm: retention alarms use the same Tick budget before and after a
+	// restart.
 	levelStableRetentionAlarm = LevelCorrected
 	// levelOperationOrder: bulk operations respect dependencies between the selected tasks.
 	levelOperationOrder = LevelCorrected
-	// levelIdleQueueEviction: idle queues without an open unique window are evicted at the queue limit.
+	// levelIdleQueueEviction: idle queues without an open unique window are evicted at the queue
+	// limit.
 	levelIdleQueueEviction = LevelCorrected
-	// levelAtomicSweeps: a task covered by an unfinished purge or cancellation is treated as already removed.
+	// levelAtomicSweeps: a task covered by an unfinished purge or cancellation is treated as
+	// already removed.
 	levelAtomicSweeps = LevelCorrected
-	// levelStickyRelease: tasks reserved for a draining or closed session are offered to other workers.
+	// levelStickyRelease: tasks reserved for a draining or closed session are offered to other
+	// workers.
 	levelStickyRelease = LevelCorrected
 	// levelRetryRefusedRequest: a refused request does not consume its request ID.
 	levelRetryRefusedRequest = LevelCorrected
@@ -71,9 +80,11 @@ const (
 	levelReadyTime = LevelCorrected
 	// levelRetryInUniqueWindow: a finished task can be retried within its own unique window.
 	levelRetryInUniqueWindow = LevelCorrected
-	// LevelScheduleTerms: schedules support the crond dialect and optional fields in their encoding.
+	// LevelScheduleTerms: schedules support the crond dialect and optional fields in their
+	// encoding.
 	LevelScheduleTerms = LevelCorrected
-	// LevelScheduleRevision: resuming a schedule checks the revision that its next tick was computed from.
+	// LevelScheduleRevision: resuming a schedule checks the revision that its next tick was
+	// computed from.
 	LevelScheduleRevision = LevelCorrected
 	// LevelAudit: commands can carry an audit record.
 	LevelAudit = LevelCorrected
@@ -93,35 +104,41 @@ const (
 
 	// LevelAuditGroup introduces AuditGroup.
 	LevelAuditGroup = level5
-	// LevelAuditTargets: the target of an audit record may be long enough to list a request's tasks.
+	// LevelAuditTargets: the target of an audit record may be long enough to list a request's
+	// tasks.
 	LevelAuditTargets = level5
 	// LevelBatchOwner: a batch can have an owner.
 	LevelBatchOwner = level5
-	// levelBatchResults: a batch keeps its members' results in the history until its callbacks have finished.
+	// levelBatchResults: a batch keeps its members' results in the history until its callbacks have
+	// finished.
 	levelBatchResults = level5
 	// levelInterruptions: tasks keep their interruptions.
 	levelInterruptions = level5
 	// levelErrorDetail introduces LimitErrorDetail.
 	levelErrorDetail = level5
-	// LevelCorrectInPlace introduces Correct. Below it, Replace cancels most corrected tasks and enqueues new ones.
+	// LevelCorrectInPlace introduces Correct. Below it, Replace cancels most corrected tasks and
+	// enqueues new ones.
 	LevelCorrectInPlace = level5
-	// LevelOIDCGrants: a token record may have an OIDC group or an expiry. Older versions would ignore both.
+	// LevelOIDCGrants: a token record may have an OIDC group or an expiry. Older versions would
+	// ignore both.
 	LevelOIDCGrants = level5
-	// LevelEviction: finished workflows, finished batches and idle producers are evicted to make space for new ones. Below it, they count
-	// against fixed limits until they expire.
+	// LevelEviction: finished workflows, finished batches and idle producers are evicted to make
+	// space for new ones. Below it, they count against fixed limits until they expire.
 	LevelEviction = level5
 	// LevelCrashOutcome: OutcomeCrash may be proposed.
 	LevelCrashOutcome = level5
-	// levelSaturatingCounters: a task's attempt, failure and worker death counters stop at their maximum. Below it they wrap to zero, which
-	// lets an imported task bypass its limits.
+	// levelSaturatingCounters: a task's attempt, failure and worker death counters stop at their
+	// maximum. Below it they wrap to zero, which lets an imported task bypass its limits.
 	levelSaturatingCounters = level5
 	// LevelSteps introduces journals. See docs/adr/0019-durable-steps.md.
 	LevelSteps = level5
-	// LevelRequestOwners: request IDs and producers can have an owner. A response without an owner is shared: it was recorded below this
-	// level, or for a caller without a token. A request with an owner falls back to the shared response for its ID, so that a retry is
-	// deduplicated across the upgrade and while tokens are being enabled.
+	// LevelRequestOwners: request IDs and producers can have an owner. A response without an owner
+	// is shared: it was recorded below this level, or for a caller without a token. A request with
+	// an owner falls back to the shared response for its ID, so that a retry is deduplicated across
+	// the upgrade and while tokens are being enabled.
 	LevelRequestOwners = level5
-	// levelAdoption: a new cluster adopts the tokens and the audit log of a backup that is restored into it.
+	// levelAdoption: a new cluster adopts the tokens and the audit log of a backup that is restored
+	// into it.
 	levelAdoption = level5
 	// LevelScheduleCalendar introduces DialectCalendar, SchedulePolicy.ExpandAll and ZoneOffset.
 	LevelScheduleCalendar = level5
@@ -135,23 +152,27 @@ const (
 
 	// LevelAlertFormats: every member can send alerts to Alertmanager and PagerDuty.
 	LevelAlertFormats = level6
-	// LevelJournalVersions: workers get the versions of journals. Older members reject a request that contains one.
+	// LevelJournalVersions: workers get the versions of journals. Older members reject a request
+	// that contains one.
 	LevelJournalVersions = level6
-	// LevelStepRules introduces provisional failures, races, mailboxes, iterations and graceful cancellation. See
-	// docs/adr/0024-rules-for-failures-in-durable-steps.md.
+	// LevelStepRules introduces provisional failures, races, mailboxes, iterations and graceful
+	// cancellation. See docs/adr/0024-rules-for-failures-in-durable-steps.md.
 	LevelStepRules = level6
 	// LevelQuotas: documents in SpaceQuota take effect.
 	LevelQuotas = level6
-	// levelOverlapSeesProgress: wouldAccept, like an enqueue, treats a holder with recorded work as running.
+	// levelOverlapSeesProgress: wouldAccept, like an enqueue, treats a holder with recorded work as
+	// running.
 	levelOverlapSeesProgress = level6
 	// LevelScheduleHealth: a schedule records how its runs ended, and may have a deadline.
 	LevelScheduleHealth = level6
 	// levelTeams: commands can name a team, and bulk operations and the audit log have a reserve.
 	levelTeams = level6
-	// LevelRewindTime: the state time can be set back, and tasks record how their run time was specified.
+	// LevelRewindTime: the state time can be set back, and tasks record how their run time was
+	// specified.
 	LevelRewindTime = level6
-	// levelPayloadKeepsMeaning: a payload stays with what a handler needs to decode it. The kind selects the handler and is authenticated
-	// with an encrypted payload, and any label may describe the payload's encoding.
+	// levelPayloadKeepsMeaning: a payload stays with what a handler needs to decode it. The kind
+	// selects the handler and is authenticated with an encrypted payload, and any label may
+	// describe the payload's encoding.
 	levelPayloadKeepsMeaning = level6
 	// levelByteBudgets: Apply enforces WorkBytes and LeaseBytes.
 	levelByteBudgets = level6
@@ -161,14 +182,16 @@ const (
 const (
 	level7 uint32 = 7
 
-	// LevelRun introduces JournalWrite.Run, the interruption of running steps, and the keys of dead letters.
+	// LevelRun introduces JournalWrite.Run, the interruption of running steps, and the keys of dead
+	// letters.
 	LevelRun = level7
 	// LevelQuotaDelays: a quota makes no tick, callback or attempt fail. It introduces NoteDelay.
 	LevelQuotaDelays = level7
-	// LevelRestoreKeepsQuotas: a cluster's quotas replace those of a backup that have the same patterns.
+	// LevelRestoreKeepsQuotas: a cluster's quotas replace those of a backup that have the same
+	// patterns.
 	LevelRestoreKeepsQuotas = level7
-	// levelLastFailure: a schedule keeps the runs that ended last, and its last failure. Below it, a schedule keeps the runs with the
-	// highest IDs.
+	// levelLastFailure: a schedule keeps the runs that ended last, and its last failure. Below it,
+	// a schedule keeps the runs with the highest IDs.
 	levelLastFailure = level7
 	// LevelJumps: the state records the latest jump of its time and the start of each delay.
 	LevelJumps = level7
@@ -182,13 +205,14 @@ const (
 const (
 	level8 uint32 = 8
 
-	// LevelCheckpointEvents introduces EventCheckpoint. Without a gate, members of different versions would give the later events of an
-	// entry different positions.
+	// LevelCheckpointEvents introduces EventCheckpoint. Without a gate, members of different
+	// versions would give the later events of an entry different positions.
 	LevelCheckpointEvents = level8
 	// LevelStepAttempts introduces JournalWrite.Attempt and AttemptError.Step.
 	LevelStepAttempts = level8
-	// LevelKnownSteps: a graceful cancellation runs a handler again only if the task is known to use steps. Any other handler could not be
-	// interrupted, and would do the work that is being cancelled. It introduces Outcome.UsedSteps.
+	// LevelKnownSteps: a graceful cancellation runs a handler again only if the task is known to
+	// use steps. Any other handler could not be interrupted, and would do the work that is being
+	// cancelled. It introduces Outcome.UsedSteps.
 	LevelKnownSteps = level8
 	// LevelLostLeases: lost leases are counted. It introduces OutcomeLost.
 	LevelLostLeases = level8
@@ -206,46 +230,57 @@ const (
 
 	// LevelEnqueueDigest: an Enqueue can have a Digest.
 	LevelEnqueueDigest = level9
-	// LevelClockIDs: a new leader raises the counters to a value from its clock. It introduces AdvanceCounters.Least.
+	// LevelClockIDs: a new leader raises the counters to a value from its clock. It introduces
+	// AdvanceCounters.Least.
 	LevelClockIDs = level9
 	// LevelHolds enables holds and the limits of individual fair keys.
 	LevelHolds uint32 = protocol.LevelHolds
-	// levelIsolation: a task's first death isolates it only if the next one would quarantine it. Below it, every death isolates a task, and
-	// a single lost lease has no effect. It also introduces Effects.Quarantined.
+	// levelIsolation: a task's first death isolates it only if the next one would quarantine it.
+	// Below it, every death isolates a task, and a single lost lease has no effect. It also
+	// introduces Effects.Quarantined.
 	levelIsolation = level9
-	// LevelStepRepairs: a retry ends the backoffs of steps, and a canary counts their failures. It introduces CompleteStep,
-	// JournalWrite.PlainSleep, JournalWrite.SaveNumber and Outcome.MissedSteps.
+	// LevelStepRepairs: a retry ends the backoffs of steps, and a canary counts their failures. It
+	// introduces CompleteStep, JournalWrite.PlainSleep, JournalWrite.SaveNumber and
+	// Outcome.MissedSteps.
 	LevelStepRepairs = level9
 	// levelKeptCheckpoints: a finished task keeps the values of its checkpoints.
 	levelKeptCheckpoints = level9
 	// levelMarks: the positions of events have marks. Older members cannot parse them.
 	levelMarks = level9
-	// levelOutsideTasks: a task can be marked as added from outside its quota; see quota_outside.go.
+	// levelOutsideTasks: a task can be marked as added from outside its quota; see
+	// quota_outside.go.
 	levelOutsideTasks = level9
 	// levelScheduleNotes: a schedule records who paused it, and can be acknowledged.
 	levelScheduleNotes = level9
 	// LevelSessionRenewers introduces RecordRenewer.
 	LevelSessionRenewers = level9
-	// levelUnreachedTime: every task records an Unreached, not only those of schedules, and a lease reports its duration.
+	// levelUnreachedTime: every task records an Unreached, not only those of schedules, and a lease
+	// reports its duration.
 	levelUnreachedTime = level9
 )
 
 // Level 10 was released in 0.8.0.
 const (
 	level10 uint32 = 10
-	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see schedule_retry.go.
+	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see
+	// schedule_retry.go.
 	levelTickEndsBackoff = level10
 	// levelLongBackoff: the default maximum of a backoff is at least its initial delay.
 	levelLongBackoff = level10
-	// levelTickReplacesOutdated: a tick replaces a run that no worker can run after a deploy; see schedule_outdated.go.
+	// levelTickReplacesOutdated: a tick replaces a run that no worker can run after a deploy; see
+	// schedule_outdated.go.
 	levelTickReplacesOutdated = level10
-	// levelOneDeath: a lease reports its task's limit on worker deaths, and RecordStarts accepts sessions that are not local.
+	// levelOneDeath: a lease reports its task's limit on worker deaths, and RecordStarts accepts
+	// sessions that are not local.
 	levelOneDeath = level10
-	// levelAttemptsLeft: a lease and the result of a journal write report how many attempts may still fail.
+	// levelAttemptsLeft: a lease and the result of a journal write report how many attempts may
+	// still fail.
 	levelAttemptsLeft = level10
-	// levelRepeatedSaves: a save that gets no further than the stored one restarts no count of worker deaths or lost leases.
+	// levelRepeatedSaves: a save that gets no further than the stored one restarts no count of
+	// worker deaths or lost leases.
 	levelRepeatedSaves = level10
-	// levelDeadLetterRetention introduces QueueSettings.DeadLetterRetention; see dead_letter_expiry.go.
+	// levelDeadLetterRetention introduces QueueSettings.DeadLetterRetention; see
+	// dead_letter_expiry.go.
 	levelDeadLetterRetention = level10
 	// levelAcknowledgedRuns: an acknowledgement records the runs that are being retried.
 	levelAcknowledgedRuns = level10
@@ -253,14 +288,15 @@ const (
 	levelCallbackCopies = level10
 	// LevelFailureHandlers introduces NewTask.OnFailure and NewTask.Failure; see failure_task.go.
 	LevelFailureHandlers uint32 = protocol.LevelFailureHandlers
-	// LevelFailureStreaks: a queue records its failures since its last success; see failure_streak.go. It introduces
-	// JournalWrite.DelayRequested.
+	// LevelFailureStreaks: a queue records its failures since its last success; see
+	// failure_streak.go. It introduces JournalWrite.DelayRequested.
 	LevelFailureStreaks uint32 = protocol.LevelFailureStreaks
 	// levelStepValues introduces QueueSettings.KeepStepValues and ReopenAlways.
 	levelStepValues uint32 = protocol.LevelStepValues
 	// LevelStreams: every member can serve the streams of steps. They do not affect Apply.
 	LevelStreams uint32 = protocol.LevelStreams
-	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
+	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no
+	// rights.
 	LevelEnqueuer = level10
 )
 
@@ -276,12 +312,15 @@ const (
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11
-	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a queue with a rate.
+	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a
+	// queue with a rate.
 	levelExpiredReportsYield = level11
-	// levelCarriedKeys: a moved or imported task keeps holding its ordered key; see singleton_carry.go. It introduces ImportedTask.Started.
+	// levelCarriedKeys: a moved or imported task keeps holding its ordered key; see
+	// singleton_carry.go. It introduces ImportedTask.Started.
 	levelCarriedKeys = level11
 	// LevelTemplateScope introduces NewTask.Scoped.
 	LevelTemplateScope = level11
-	// levelGrownRuns: a scheduled batch's run can end with a task that joined by its unique key, and OverlapTerminate cancels added tasks.
+	// levelGrownRuns: a scheduled batch's run can end with a task that joined by its unique key,
+	// and OverlapTerminate cancels added tasks.
 	levelGrownRuns = level11
 )

@@ -47,10 +47,19 @@ func (r random) duration(label string) task.Duration {
 
 // command draws any command. nested says whether it may wrap another.
 func (r random) command(nested bool) task.Command {
+	// A command that is listed several times is drawn that much more often.
 	draws := []func() task.Command{
-		r.enqueue, r.enqueue, r.enqueue, r.lease, r.lease, r.lease, r.finish, r.finish, r.finish,
-		r.tick, r.openSession, r.closeSession, r.expireSessions, r.markSilent, r.progress, r.cancel, r.replace, r.retry, r.delete,
-		r.checksum, r.raiseLevel, r.reset, r.reschedule, r.move, r.setQueue, r.setLimits, r.setMode, r.purge, r.deleteQueue, r.openProducer,
+		r.enqueue, r.enqueue, r.enqueue,
+		r.lease, r.lease, r.lease,
+		r.finish, r.finish, r.finish,
+		r.tick,
+		r.openSession, r.closeSession, r.expireSessions, r.markSilent,
+		r.progress,
+		r.cancel, r.replace, r.retry, r.delete,
+		r.checksum, r.raiseLevel,
+		r.reset, r.reschedule, r.move,
+		r.setQueue, r.setLimits, r.setMode, r.purge, r.deleteQueue,
+		r.openProducer,
 		r.scheduleCommand, r.scheduleCommand, r.scheduleCommand, r.scheduleCommand,
 		r.startOperation, r.stepOperation, r.stepOperation, r.stepOperation, r.abortOperation,
 		r.enqueueGraph, r.enqueueGraph, r.cancelWorkflow,
@@ -66,9 +75,8 @@ func (r random) command(nested bool) task.Command {
 		r.installImage, r.advanceCounters,
 	}
 	if nested {
-		draws = append(draws, func() task.Command {
-			return r.request(r.command(false))
-		}, r.audited, r.audited, r.audited)
+		request := func() task.Command { return r.request(r.command(false)) }
+		draws = append(draws, request, r.audited, r.audited, r.audited)
 	}
 	return draws[r.number("command", 0, len(draws)-1)]()
 }

@@ -31,8 +31,8 @@ const (
 	defaultRetentionAge = day
 )
 
-// model is a simple, slow implementation of the machine. It uses maps, slices and linear scans, and states each rule of docs/STATES.md
-// once. The property tests compare the real machine with it.
+// model is a simple, slow implementation of the machine. It uses maps, slices and linear scans, and
+// states each rule of docs/STATES.md once. The property tests compare the real machine with it.
 type model struct {
 	now  task.Time
 	term uint64 // of the entry being applied
@@ -124,7 +124,8 @@ type modelKey struct {
 	key   string
 }
 
-// modelHold records the holder of a unique key. The key stays taken until both the holder and the unique window have ended.
+// modelHold records the holder of a unique key. The key stays taken until both the holder and the
+// unique window have ended.
 type modelHold struct {
 	holder task.ID
 	until  task.Time
@@ -145,12 +146,17 @@ func newModel() *model {
 }
 
 // apply applies one entry.
-func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]task.Result, task.Effects) {
-	m.term, m.seed, m.effects = term, h.Seed, task.Effects{}
+func (m *model) apply(
+	term uint64, h task.Header, commands []task.Command,
+) ([]task.Result, task.Effects) {
+	m.term = term
+	m.seed = h.Seed
+	m.effects = task.Effects{}
 	m.announced = map[*modelQueue]bool{}
 	m.pass(h.Time)
 	m.endDueHolds()
-	m.index, m.ordinal = h.Seq, 0
+	m.index = h.Seq
+	m.ordinal = 0
 	var results []task.Result
 	for _, c := range commands {
 		results = append(results, m.execute(c))
@@ -162,6 +168,7 @@ func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]ta
 	return results, m.effects
 }
 
+// execute applies one command. Each command that random.command draws needs a case.
 func (m *model) execute(c task.Command) task.Result {
 	switch c := c.(type) {
 	case *task.Enqueue:
@@ -313,11 +320,15 @@ func (m *model) deleteQueue(c *task.DeleteQueue) task.Result {
 		return task.Result{Code: task.NoSuchQueue}
 	}
 	refused, _ := m.firstRefused(q.Name)
-	taker := slices.ContainsFunc(m.allQueues(), func(o *modelQueue) bool { return o != q && o.Settings.DeadLetterQueue == q.Name })
-	if taker || refused != nil || q.purge != 0 || len(m.liveWhere(func(t *modelTask) bool { return t.Queue == q.Name })) > 0 {
+	taker := slices.ContainsFunc(m.allQueues(), func(o *modelQueue) bool {
+		return o != q && o.Settings.DeadLetterQueue == q.Name
+	})
+	live := m.liveWhere(func(t *modelTask) bool { return t.Queue == q.Name })
+	if taker || refused != nil || q.purge != 0 || len(live) > 0 {
 		return task.Result{Code: task.QueueInUse}
 	}
-	q.gone, q.History.First = true, 1<<62
+	q.gone = true
+	q.History.First = 1 << 62
 	for k := range m.fairKeys {
 		if k.queue == q.Number {
 			delete(m.fairKeys, k)
@@ -340,9 +351,15 @@ func (m *model) ensureQueue(name string) *modelQueue {
 	if q := m.queue(name); q != nil {
 		return q
 	}
-	q := &modelQueue{erased: map[uint64]bool{}, holds: map[task.HoldTarget]task.ActiveHold{}, limits: map[string]task.KeyLimits{}}
-	q.Name, q.Number = name, uint32(len(m.queues)+1)
-	q.History.First, q.History.Next = 1, 1
+	q := &modelQueue{
+		erased: map[uint64]bool{},
+		holds:  map[task.HoldTarget]task.ActiveHold{},
+		limits: map[string]task.KeyLimits{},
+	}
+	q.Name = name
+	q.Number = uint32(len(m.queues) + 1)
+	q.History.First = 1
+	q.History.Next = 1
 	m.queues = append(m.queues, q)
 	return q
 }
@@ -364,7 +381,8 @@ func (m *model) raiseFeatureLevel(c *task.RaiseFeatureLevel) task.Result {
 		}
 	}
 	below := m.level < dispatchLevel
-	if m.level = c.Level; below && m.level >= dispatchLevel {
+	m.level = c.Level
+	if below && m.level >= dispatchLevel {
 		m.enableFairKeys()
 	}
 	return task.Result{}

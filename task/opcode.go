@@ -3,6 +3,7 @@ package task
 // opcode identifies a command type in the log. Numbers are never reassigned.
 type opcode byte
 
+// A new opcode goes directly before opcodeEnd, and needs a row in commandTypes.
 const (
 	opEnqueue opcode = iota + 1
 	opOpenProducer
@@ -74,7 +75,8 @@ const (
 	opcodeEnd
 )
 
-// opTail is not a command. Its frame holds the frame of a tailed command, followed by that command's tail.
+// opTail is not a command. Its frame holds the frame of a tailed command, followed by that
+// command's tail.
 const opTail opcode = 255
 
 // commandTypes has, for each opcode, a function that returns an empty command to decode into.

@@ -200,7 +200,9 @@ func readTask(b []byte) (storedTask, error) {
 }
 
 // appendFinished encodes the history record of a task that is finishing, without its payload.
-func (m *Machine) appendFinished(b []byte, r *record, q *queue, to State, worker string, result []byte) []byte {
+func (m *Machine) appendFinished(
+	b []byte, r *record, q *queue, to State, worker string, result []byte,
+) []byte {
 	s := m.tasks.shape(r)
 	x := m.tasks.extra(r)
 	b = append(b,
@@ -257,7 +259,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	t.Attempt = r.uint16()
 	t.MaxAttempts = r.uint16()
 	t.Failures = r.uint16()
-	t.Timeout = Duration(r.uintMax(maxTimeout)) * 1000
+	t.Timeout = Duration(r.uintMax(maxTimeout)) * millisecond
 	t.Worker = strings.Clone(r.string())
 	t.Result = slices.Clone(r.bytes())
 	var c cold
@@ -275,22 +277,45 @@ func DecodeFinished(b []byte) (Task, error) {
 }
 
 func (t *Task) setCold(c *cold) {
-	t.UniqueKey, t.UniqueWindow, t.FairKey, t.Labels, t.TraceContext = c.uniqueKey, c.uniqueWindow, c.fairKey, c.labels, c.trace
-	t.Backoff, t.DependsOn, t.RetryOf = c.backoff, c.waits, c.retryOf
-	t.Errors, t.Interruptions, t.Progress = c.errors, c.interruptions, c.progress
-	t.SingletonKey, t.Ordered, t.StickyKey, t.Require = c.singleton, c.ordered, c.sticky, c.require
-	t.Schedule, t.NominalTime = c.tick.schedule, c.tick.nominal
-	t.OriginQueue, t.LostLeases, t.Unreached = c.origin, c.lostLeases, c.unreached
-	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
-	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
-	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
-	t.OnFailure, t.Failure = c.handler, c.failure
+	t.UniqueKey = c.uniqueKey
+	t.UniqueWindow = c.uniqueWindow
+	t.FairKey = c.fairKey
+	t.Labels = c.labels
+	t.TraceContext = c.trace
+	t.Backoff = c.backoff
+	t.DependsOn = c.waits
+	t.RetryOf = c.retryOf
+	t.Errors = c.errors
+	t.Interruptions = c.interruptions
+	t.Progress = c.progress
+	t.SingletonKey = c.singleton
+	t.Ordered = c.ordered
+	t.StickyKey = c.sticky
+	t.Require = c.require
+	t.Schedule = c.tick.schedule
+	t.NominalTime = c.tick.nominal
+	t.OriginQueue = c.origin
+	t.LostLeases = c.lostLeases
+	t.Unreached = c.unreached
+	t.Parents = c.parents
+	t.OnParentFailure = c.onFailure
+	t.Workflow = c.workflow
+	t.Ref = c.ref
+	t.Batch = c.batch
+	t.CallbackOf = c.callbackOf
+	t.Callback = c.callback
+	t.SpawnedBy = c.spawner
+	t.Journal = c.journal.summary()
+	t.OnFailure = c.handler
+	t.Failure = c.failure
 	t.describeSteps(c)
 }
 
 // keepJournal copies the journal of a task that is decoded from a record.
 func (t *Task) keepJournal(c *cold) {
-	t.journal, t.steps, t.Unreceived = slices.Clone(c.journal), slices.Clone(c.steps), c.journal.unreceived()
+	t.journal = slices.Clone(c.journal)
+	t.steps = slices.Clone(c.steps)
+	t.Unreceived = c.journal.unreceived()
 }
 
 // appendMeta encodes the meta record: the feature level, counters and pending work.
@@ -393,7 +418,14 @@ func (q *queue) append(b []byte) []byte {
 }
 
 func (q *queue) totals() []*uint64 {
-	return []*uint64{&q.enqueued, &q.completed, &q.cancelled, &q.deleted, &q.deadLettered, &q.failures}
+	return []*uint64{
+		&q.enqueued,
+		&q.completed,
+		&q.cancelled,
+		&q.deleted,
+		&q.deadLettered,
+		&q.failures,
+	}
 }
 
 func readQueue(number uint32, b []byte) (*queue, error) {
@@ -449,12 +481,13 @@ const (
 
 func (s *session) append(b []byte) []byte {
 	version := byte(recordVersion)
+	needsPatterns := func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }
 	switch {
 	case s.renewer != "":
 		version = renewerSession
 	case s.ttl != 0 || s.local || len(s.started) > 0:
 		version = termsSession
-	case slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }):
+	case slices.ContainsFunc(s.queues, needsPatterns):
 		version = patternSession
 	case s.draining:
 		version = drainingSession
@@ -655,7 +688,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 		Failures:        s.failures,
 		WorkerDeaths:    s.deaths,
 		MaxWorkerDeaths: s.maxDeaths,
-		Timeout:         Duration(s.timeout) * 1000,
+		Timeout:         Duration(s.timeout) * millisecond,
 		EnqueuedAt:      s.enqueued,
 		ExpiresAt:       s.expires,
 		StartedAt:       s.started,
@@ -695,10 +728,17 @@ func DecodeQueue(number uint32, b []byte) (Queue, error) {
 	}
 	h := &q.history
 	return Queue{
-		Number: q.number, Name: q.name, Mode: q.mode, Settings: q.settings,
-		Enqueued: q.enqueued, Completed: q.completed, Cancelled: q.cancelled, Deleted: q.deleted,
-		DeadLettered: q.deadLettered, Failures: q.failures,
-		History: HistoryRange{First: h.first, Next: h.next, Bytes: h.bytes},
+		Number:       q.number,
+		Name:         q.name,
+		Mode:         q.mode,
+		Settings:     q.settings,
+		Enqueued:     q.enqueued,
+		Completed:    q.completed,
+		Cancelled:    q.cancelled,
+		Deleted:      q.deleted,
+		DeadLettered: q.deadLettered,
+		Failures:     q.failures,
+		History:      HistoryRange{First: h.first, Next: h.next, Bytes: h.bytes},
 	}, nil
 }
 

@@ -47,54 +47,78 @@ var Kinds = func() (all [kindEnd - 1]Kind) {
 	return all
 }()
 
-// liveTasks is the row of the live tasks in recordKinds. It is not a Kind of the state file, because Loader.Task and Capture load and
-// save the tasks.
+// liveTasks is the row of the live tasks in recordKinds. It is not a Kind of the state file,
+// because Loader.Task and Capture load and save the tasks.
 const liveTasks Kind = 0
 
-// recordKind connects one kind of record to the parts of the machine that serve all kinds. A function is nil if it does not apply.
+// recordKind connects one kind of record to the parts of the machine that serve all kinds. A
+// function is nil if it does not apply.
 type recordKind struct {
-	// keyed means that the records are identified by recordKey.key. The others are identified by recordKey.id, stored in eight bytes.
+	// keyed means that the records are identified by recordKey.key. The others are identified by
+	// recordKey.id, stored in eight bytes.
 	keyed bool
 	// load reads one record of the state file. The kinds are loaded in the order of the table.
 	load func(l *Loader, key, value []byte) error
-	// encode appends the current version of a record that dirtySet has marked. It returns nil if the record was deleted.
+	// encode appends the current version of a record that dirtySet has marked. It returns nil if
+	// the record was deleted.
 	encode func(m *Machine, b []byte, k recordKey) []byte
 	// dropQueue deletes the records that belong to a queue that is being deleted.
 	dropQueue func(m *Machine, q *queue)
 
-	// hashes returns the records' contribution to the state hash, if each record caches its own. Otherwise hash computes it.
+	// hashes returns the records' contribution to the state hash, if each record caches its own.
+	// Otherwise hash computes it.
 	hashes func(m *Machine) *hashSum
 	hash   func(m *Machine) uint64
 
-	// busy reports that work is left for a Tick, and next returns the earliest deadline. Both are nil for a kind that keeps
-	// its deadlines in Machine.alarms.
+	// busy reports that work is left for a Tick, and next returns the earliest deadline. Both are
+	// nil for a kind that keeps its deadlines in Machine.alarms.
 	busy func(m *Machine) bool
 	next func(m *Machine) (Time, bool)
-	// expire handles the deadlines that have passed. It runs before the commands of every entry, in the order of the table. It must
-	// bound its work, and a new kind must do nothing during a rewind.
+	// expire handles the deadlines that have passed. It runs before the commands of every entry, in
+	// the order of the table. It must bound its work, and a new kind must do nothing during a
+	// rewind.
 	expire func(m *Machine)
 
 	// footprint estimates the records' memory in constant time.
 	footprint func(m *Machine) Footprint
 	// rewind corrects the records' times after the state time was set back.
 	rewind rewinder
-	// checks recompute what the machine maintains incrementally, including the cached hashes; see checkHashes.
+	// checks recompute what the machine maintains incrementally, including the cached hashes; see
+	// checkHashes.
 	checks []func(*checker)
 }
 
-// recordKinds has one row for each kind of record. The row of KindHold is the model for a new subject, which has its own type.
+// recordKinds has one row for each kind of record. The row of KindHold is the model for a new
+// subject, which has its own type.
 var recordKinds = [kindEnd]recordKind{
 	liveTasks: {
-		hash:      hashLiveTasks,
-		busy:      func(m *Machine) bool { return len(m.cascades)+len(m.abandoned) > 0 || m.mayAdmitWaiters() },
-		next:      func(m *Machine) (Time, bool) { t, ok := m.timers.next(); return t.at, ok },
-		footprint: func(m *Machine) Footprint { return Footprint{Tasks: uint64(liveTaskFootprint(m))} },
-		rewind:    rewinder{phase: rewindTasks, step: func(m *Machine, _ *StepRewindTime) bool { return m.rewindTasks() }},
+		hash: hashLiveTasks,
+		busy: func(m *Machine) bool {
+			return len(m.cascades) > 0 || len(m.abandoned) > 0 || m.mayAdmitWaiters()
+		},
+		next: func(m *Machine) (Time, bool) {
+			timer, ok := m.timers.next()
+			return timer.at, ok
+		},
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Tasks: uint64(liveTaskFootprint(m))}
+		},
+		rewind: rewinder{
+			phase: rewindTasks,
+			step:  func(m *Machine, _ *StepRewindTime) bool { return m.rewindTasks() },
+		},
 		checks: []func(*checker){
-			(*checker).tasks, (*checker).summaryIndex, (*checker).names, (*checker).lanes, (*checker).singletons, (*checker).timers,
-			(*checker).blockedChildren, (*checker).taskHashes,
+			(*checker).tasks,
+			(*checker).summaryIndex,
+			(*checker).names,
+			(*checker).lanes,
+			(*checker).singletons,
+			(*checker).timers,
+			(*checker).blockedChildren,
+			(*checker).taskHashes,
 		},
 	},
+
 	KindMeta: {
 		keyed: true, // by a single zero byte; every checkpoint has this record
 		load:  (*Loader).counters,
@@ -102,55 +126,95 @@ var recordKinds = [kindEnd]recordKind{
 		busy:  func(m *Machine) bool { return m.expiry.cursor != 0 },
 		next:  func(m *Machine) (Time, bool) { return m.expiry.due, m.expiry.due != 0 },
 	},
+
 	KindQueue: {
 		load:   func(l *Loader, key, value []byte) error { return l.queue(storedID(key), value) },
 		encode: encodeQueue,
 		hash:   hashQueues,
 		busy:   func(m *Machine) bool { return len(m.purges) > 0 },
 		footprint: func(m *Machine) Footprint {
-			return Footprint{Queues: uint64(len(m.queueNames) * queueFootprint), Weights: uint64(m.weightBytes)}
+			return Footprint{
+				Queues:  uint64(len(m.queueNames) * queueFootprint),
+				Weights: uint64(m.weightBytes),
+			}
 		},
-		rewind: rewinder{phase: rewindQueues, keys: (*Machine).queueKeys, record: (*Machine).rewindQueue},
+		rewind: rewinder{
+			phase:  rewindQueues,
+			keys:   (*Machine).queueKeys,
+			record: (*Machine).rewindQueue,
+		},
 		checks: []func(*checker){
-			(*checker).queues, (*checker).patterns, (*checker).unreachedIndexes, (*checker).runningIndexes, (*checker).failureStreaks,
+			(*checker).queues,
+			(*checker).patterns,
+			(*checker).unreachedIndexes,
+			(*checker).runningIndexes,
+			(*checker).failureStreaks,
 		},
 	},
+
 	KindSession: {
 		load:   (*Loader).session,
 		encode: encodeSession,
 		hash:   hashSessions,
 		footprint: func(m *Machine) Footprint {
-			return Footprint{Sessions: uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint)}
+			return Footprint{
+				Sessions: uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint),
+			}
 		},
-		rewind: rewindByID(rewindSessions, func(m *Machine) map[uint64]uint32 { return m.sessions.byID }, (*Machine).rewindSession),
+		rewind: rewindByID(
+			rewindSessions,
+			func(m *Machine) map[uint64]uint32 { return m.sessions.byID },
+			(*Machine).rewindSession,
+		),
 		checks: []func(*checker){(*checker).leases},
 	},
+
 	KindProducer: {
-		load:      (*Loader).producer,
-		encode:    encodeProducer,
-		hash:      hashProducers,
-		footprint: func(m *Machine) Footprint { return Footprint{Finished: uint64(m.producersByUse.bytes)} },
-		rewind:    rewindByID(rewindProducers, func(m *Machine) map[uint64]*producer { return m.producers }, (*Machine).rewindProducer),
-		checks:    []func(*checker){(*checker).producers},
+		load:   (*Loader).producer,
+		encode: encodeProducer,
+		hash:   hashProducers,
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Finished: uint64(m.producersByUse.bytes)}
+		},
+		rewind: rewindByID(
+			rewindProducers,
+			func(m *Machine) map[uint64]*producer { return m.producers },
+			(*Machine).rewindProducer,
+		),
+		checks: []func(*checker){(*checker).producers},
 	},
+
 	KindRequest: {
-		load:      (*Loader).request,
-		encode:    encodeRequest,
-		next:      func(m *Machine) (Time, bool) { return m.requests.next() },
-		footprint: func(m *Machine) Footprint { return Footprint{Finished: uint64(m.requests.bytes)} },
-		rewind:    rewinder{phase: rewindRequests, step: func(m *Machine, _ *StepRewindTime) bool { return m.rewindRequests() }},
-		checks:    []func(*checker){(*checker).requests},
+		load:   (*Loader).request,
+		encode: encodeRequest,
+		next:   func(m *Machine) (Time, bool) { return m.requests.next() },
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Finished: uint64(m.requests.bytes)}
+		},
+		rewind: rewinder{
+			phase: rewindRequests,
+			step:  func(m *Machine, _ *StepRewindTime) bool { return m.rewindRequests() },
+		},
+		checks: []func(*checker){(*checker).requests},
 	},
+
 	KindUnique: {
 		keyed:  true,
 		load:   (*Loader).window,
 		encode: encodeWindow,
 		footprint: func(m *Machine) Footprint {
-			return Footprint{UniqueKeys: uint64(len(m.unique)*uniqueFootprint + min(len(m.alarms), len(m.unique))*alarmFootprint)}
+			keys := len(m.unique)
+			alarms := min(len(m.alarms), keys) // an estimate, because other kinds have alarms too
+			return Footprint{UniqueKeys: uint64(keys*uniqueFootprint + alarms*alarmFootprint)}
 		},
-		rewind: rewinder{phase: rewindWindows, keys: (*Machine).endedWindows, record: (*Machine).rewindWindow},
+		rewind: rewinder{
+			phase:  rewindWindows,
+			keys:   (*Machine).endedWindows,
+			record: (*Machine).rewindWindow,
+		},
 		checks: []func(*checker){(*checker).unique},
 	},
+
 	KindTenant: {
 		keyed:  true,
 		load:   func(l *Loader, _, value []byte) error { return l.m.readFairKey(value) },
@@ -158,33 +222,55 @@ var recordKinds = [kindEnd]recordKind{
 		hashes: func(m *Machine) *hashSum { return &m.fairKeys.hashes },
 		next:   nextWake, // also for the rate limits of queues
 		expire: (*Machine).stepWakes,
-		rewind: rewinder{phase: rewindKeys, keys: (*Machine).rateLimitedKeys, record: (*Machine).rewindFairKey},
+		rewind: rewinder{
+			phase:  rewindKeys,
+			keys:   (*Machine).rateLimitedKeys,
+			record: (*Machine).rewindFairKey,
+		},
 		checks: []func(*checker){(*checker).fairKeys},
 	},
+
 	KindSticky: {
-		keyed:     true,
-		load:      func(l *Loader, key, value []byte) error { return l.m.readSticky(key, value) },
-		encode:    encodeSticky,
-		hash:      func(m *Machine) uint64 { return m.sticky.sum },
-		footprint: func(m *Machine) Footprint { return Footprint{Tasks: uint64(len(m.sticky.byKey) * stickyFootprint)} },
-		checks:    []func(*checker){(*checker).sticky},
+		keyed:  true,
+		load:   func(l *Loader, key, value []byte) error { return l.m.readSticky(key, value) },
+		encode: encodeSticky,
+		hash:   func(m *Machine) uint64 { return m.sticky.sum },
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Tasks: uint64(len(m.sticky.byKey) * stickyFootprint)}
+		},
+		checks: []func(*checker){(*checker).sticky},
 	},
+
 	KindSchedule: {
-		load:   func(l *Loader, key, value []byte) error { return l.m.loadSchedule(ID(storedID(key)), value) },
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.loadSchedule(ID(storedID(key)), value)
+		},
 		encode: encodeSchedule,
 		footprint: func(m *Machine) Footprint {
-			return Footprint{Schedules: uint64(len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes)}
+			size := len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes
+			return Footprint{Schedules: uint64(size)}
 		},
 	},
+
 	KindScheduleState: {
-		load:      func(l *Loader, key, value []byte) error { return l.m.loadScheduleState(ID(storedID(key)), value) },
-		encode:    encodeSchedule,
-		hashes:    func(m *Machine) *hashSum { return &m.schedules.hashes }, // includes the definitions
-		busy:      func(m *Machine) bool { return len(m.schedules.wakes) > 0 },
-		footprint: func(m *Machine) Footprint { return Footprint{Schedules: uint64(m.schedules.runs * runFootprint)} },
-		rewind:    rewinder{phase: rewindSchedules, step: func(m *Machine, c *StepRewindTime) bool { return m.rewindSchedules(c.Ticks) }},
-		checks:    []func(*checker){(*checker).schedules},
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.loadScheduleState(ID(storedID(key)), value)
+		},
+		encode: encodeSchedule,
+		hashes: func(m *Machine) *hashSum {
+			return &m.schedules.hashes // includes the definitions
+		},
+		busy: func(m *Machine) bool { return len(m.schedules.wakes) > 0 },
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Schedules: uint64(m.schedules.runs * runFootprint)}
+		},
+		rewind: rewinder{
+			phase: rewindSchedules,
+			step:  func(m *Machine, c *StepRewindTime) bool { return m.rewindSchedules(c.Ticks) },
+		},
+		checks: []func(*checker){(*checker).schedules},
 	},
+
 	KindScheduleLedger: {
 		keyed:  true,
 		load:   (*Loader).ledger,
@@ -193,52 +279,91 @@ var recordKinds = [kindEnd]recordKind{
 			return Footprint{Schedules: uint64(m.schedules.ledgerBlocks * ledgerFootprint)}
 		},
 	},
+
 	KindOperation: {
-		load:   func(l *Loader, key, value []byte) error { return l.operation(storedID(key), value) },
+		load: func(l *Loader, key, value []byte) error {
+			return l.operation(storedID(key), value)
+		},
 		encode: encodeOperation,
 		hashes: func(m *Machine) *hashSum { return &m.operations.hashes },
-		rewind: rewindByID(rewindOperations, func(m *Machine) map[ID]*operation { return m.operations.all }, (*Machine).rewindOperation),
+		rewind: rewindByID(
+			rewindOperations,
+			func(m *Machine) map[ID]*operation { return m.operations.all },
+			(*Machine).rewindOperation,
+		),
 		checks: []func(*checker){(*checker).operations},
 	},
+
 	KindParent: {
-		load:   (*Loader).parent,
-		encode: func(m *Machine, b []byte, k recordKey) []byte { return m.appendParent(b, ID(k.id)) },
-		hash:   func(m *Machine) uint64 { return m.parents.sum },
+		load: (*Loader).parent,
+		encode: func(m *Machine, b []byte, k recordKey) []byte {
+			return m.appendParent(b, ID(k.id))
+		},
+		hash: func(m *Machine) uint64 { return m.parents.sum },
 		footprint: func(m *Machine) Footprint {
-			return Footprint{Tasks: uint64(len(m.parents.byID)*parentFootprint + m.parents.edges*edgeFootprint)}
+			size := len(m.parents.byID)*parentFootprint + m.parents.edges*edgeFootprint
+			return Footprint{Tasks: uint64(size)}
 		},
 		checks: []func(*checker){(*checker).parents},
 	},
+
 	KindWorkflow: {
-		load:      func(l *Loader, key, value []byte) error { return l.m.readWorkflow(ID(storedID(key)), value) },
-		encode:    encodeWorkflow,
-		hashes:    func(m *Machine) *hashSum { return &m.workflows.hashes },
-		busy:      func(m *Machine) bool { return len(m.workflows.cancelling) > 0 },
-		footprint: func(m *Machine) Footprint { return groupFootprint(m.workflows.size, m.workflows.finished.bytes) },
-		rewind:    rewindByID(rewindWorkflows, func(m *Machine) map[ID]*workflow { return m.workflows.byID }, (*Machine).rewindWorkflow),
-		checks:    []func(*checker){(*checker).workflows},
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.readWorkflow(ID(storedID(key)), value)
+		},
+		encode: encodeWorkflow,
+		hashes: func(m *Machine) *hashSum { return &m.workflows.hashes },
+		busy:   func(m *Machine) bool { return len(m.workflows.cancelling) > 0 },
+		footprint: func(m *Machine) Footprint {
+			return groupFootprint(m.workflows.size, m.workflows.finished.bytes)
+		},
+		rewind: rewindByID(
+			rewindWorkflows,
+			func(m *Machine) map[ID]*workflow { return m.workflows.byID },
+			(*Machine).rewindWorkflow,
+		),
+		checks: []func(*checker){(*checker).workflows},
 	},
+
 	KindBatch: {
-		load:   func(l *Loader, key, value []byte) error { return l.m.readBatch(ID(storedID(key)), value) },
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.readBatch(ID(storedID(key)), value)
+		},
 		encode: encodeBatch,
 		hashes: func(m *Machine) *hashSum { return &m.batches.hashes },
 		busy: func(m *Machine) bool {
 			return len(m.batches.cancelling)+len(m.batches.due)+len(m.batches.queuesWithSpace) > 0
 		},
-		footprint: func(m *Machine) Footprint { return groupFootprint(m.batches.size, m.batches.finished.bytes) },
-		rewind:    rewindByID(rewindBatches, func(m *Machine) map[ID]*batch { return m.batches.byID }, (*Machine).rewindBatch),
-		checks:    []func(*checker){(*checker).batches, (*checker).lists, (*checker).eviction, (*checker).resultHolds},
+		footprint: func(m *Machine) Footprint {
+			return groupFootprint(m.batches.size, m.batches.finished.bytes)
+		},
+		rewind: rewindByID(
+			rewindBatches,
+			func(m *Machine) map[ID]*batch { return m.batches.byID },
+			(*Machine).rewindBatch,
+		),
+		checks: []func(*checker){
+			(*checker).batches,
+			(*checker).lists,
+			(*checker).eviction,
+			(*checker).resultHolds,
+		},
 	},
+
 	KindImport: {
 		load:   func(l *Loader, _, value []byte) error { return l.m.imports.read(value) },
 		encode: func(m *Machine, b []byte, _ recordKey) []byte { return m.imports.append(b) },
 		hash:   func(m *Machine) uint64 { return m.imports.hash(m) },
 	},
+
 	KindArchived: {
-		load:   func(l *Loader, key, value []byte) error { return l.m.readArchived(storedID(key), value) },
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.readArchived(storedID(key), value)
+		},
 		encode: encodeArchived,
 		hash:   (*Machine).hashArchived,
 	},
+
 	KindDocument: {
 		keyed:  true,
 		load:   func(l *Loader, key, value []byte) error { return l.m.readDocument(key, value) },
@@ -246,30 +371,41 @@ var recordKinds = [kindEnd]recordKind{
 		hashes: func(m *Machine) *hashSum { return &m.documents.hashes },
 		checks: []func(*checker){(*checker).documents, (*checker).quotas},
 	},
+
 	KindAudit: { // encodeRest saves the new records
 		load:   func(l *Loader, key, value []byte) error { return l.audit(storedID(key), value) },
 		hash:   func(m *Machine) uint64 { return m.audit.hash(m) },
 		next:   func(m *Machine) (Time, bool) { return m.audit.next() },
 		checks: []func(*checker){(*checker).audit},
 	},
+
 	KindJournalValue: {
 		keyed:  true,
 		load:   (*Loader).value,
 		encode: func(m *Machine, b []byte, k recordKey) []byte { return m.appendValue(b, k.key) },
 		checks: []func(*checker){(*checker).journals},
 	},
+
 	KindHold: {
-		keyed:     true,
-		load:      func(l *Loader, key, value []byte) error { return l.m.holds.load(l.m, key, value) },
-		encode:    func(m *Machine, b []byte, k recordKey) []byte { return m.holds.appendRecord(b, k.key) },
+		keyed: true,
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.holds.load(l.m, key, value)
+		},
+		encode: func(m *Machine, b []byte, k recordKey) []byte {
+			return m.holds.appendRecord(b, k.key)
+		},
 		dropQueue: func(m *Machine, q *queue) { q.dropControls(m) },
 		hashes:    func(m *Machine) *hashSum { return &m.holds.hashes },
 		next:      func(m *Machine) (Time, bool) { return m.holds.next() },
 		expire:    func(m *Machine) { m.holds.expire(m) },
-		footprint: func(m *Machine) Footprint { return Footprint{Controls: uint64(m.controlBytes)} }, // includes the key limits
+		footprint: func(m *Machine) Footprint {
+			return Footprint{Controls: uint64(m.controlBytes)} // includes the key limits
+		},
 		rewind: rewinder{
-			phase:  rewindKeys,
-			keys:   func(m *Machine) []uniqueKey { return slices.Collect(maps.Keys(m.holds.byStored)) },
+			phase: rewindKeys,
+			keys: func(m *Machine) []uniqueKey {
+				return slices.Collect(maps.Keys(m.holds.byStored))
+			},
 			record: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
 		},
 		checks: []func(*checker){(*checker).holds},

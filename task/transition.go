@@ -2,6 +2,17 @@ package task
 
 import "fmt"
 
+// A task changes its state in three steps: leave takes it out of the list for its old state, the
+// caller sets the fields of the new state, and transit enters that state. toPending, toScheduled,
+// toDeadLetter and toFinished do all three.
+//
+// Invariants, between transitions:
+//   - queue.live counts each live task under its state.
+//   - A pending task is in one lane of the ready tree.
+//   - A running task is in its session's list of leases and in queue.running.
+//   - A task has a timer exactly if slab.deadline is not 0.
+
+// states returns a set with one bit for each state.
 func states(to ...State) (set uint16) {
 	for _, s := range to {
 		set |= 1 << s
@@ -9,7 +20,8 @@ func states(to ...State) (set uint16) {
 	return set
 }
 
-// transitions lists the states that a task may enter from each state. A transition to None is a deletion. docs/STATES.md shows the table.
+// transitions lists the states that a task may enter from each state. A transition to None is a
+// deletion. docs/STATES.md shows the table.
 var transitions = [stateCount]uint16{
 	None:       states(Scheduled, Blocked, Pending, DeadLetter),
 	Scheduled:  states(Scheduled, Pending, Cancelled, DeadLetter, None),
@@ -19,261 +31,306 @@ var transitions = [stateCount]uint16{
 	DeadLetter: states(Blocked, Pending, Cancelled, DeadLetter, None),
 }
 
-// transit is the only function that changes a task's state. It updates the counters, lists, timers, keys and dependents. The caller must
-// first set the fields that the new state needs: order for Pending; at for Scheduled, Running and DeadLetter; and owner, token and started
-// for Running.
+// transit is the only function that changes a task's state. It updates the counters, lists, timers,
+// keys and dependents. The caller must first set the fields that the new state needs: order for
+// Pending; at for Scheduled, Running and DeadLetter; and owner, token and started for Running.
 //
-// A transition to a finished state or to None frees the record, so r is invalid afterwards.
-func (m *Machine) transit(s slot, r *record, to State) {
-	from := r.state
+// A transition to a finished state or to None frees the record, so rec is invalid afterwards.
+func (m *Machine) transit(slot slot, rec *record, to State) {
+	from := rec.state
 	if transitions[from]&(1<<to) == 0 {
-		panic(fmt.Sprintf("task: %v: no transition from %v to %v", r.id, from, to))
+		panic(fmt.Sprintf("task: %v: no transition from %v to %v", rec.id, from, to))
 	}
-	m.touch(s, r)
-	m.chargeBytes(r, to)
-	if m.needsNewRank(r, from, to) {
-		m.rerank(r, from == DeadLetter && to == Blocked)
+
+	// These steps see the task in its old state.
+	m.touch(slot, rec)
+	m.chargeBytes(rec, to)
+	if m.needsNewRank(rec, from, to) {
+		blockedAgain := from == DeadLetter && to == Blocked
+		m.rerank(rec, blockedAgain)
 	}
-	if r.flags&flagMember != 0 {
-		m.countMember(r, from, to)
+	if rec.flags&flagMember != 0 {
+		m.countMember(rec, from, to)
 	}
 	if to == None {
-		m.retainOutcome(r, None, nil)
+		m.retainOutcome(rec, None, nil)
 	}
-	q := m.queueOf(r)
-	if from == Running && q.live[Running] == uint64(q.settings.MaxRunning) && q.live[Pending] > 0 {
-		m.announce(q) // the queue drops below MaxRunning
+	queue := m.queueOf(rec)
+	dropsBelowLimit := from == Running && queue.live[Running] == uint64(queue.settings.MaxRunning)
+	if dropsBelowLimit && queue.live[Pending] > 0 {
+		m.announce(queue)
 	}
 	if from == DeadLetter {
-		m.dropKeptKey(s, r)
+		m.dropKeptKey(slot, rec)
 	}
-	m.releaseSingleton(r, to)
-	q.live[from]--
-	q.live[to]++
-	m.updateSummary(s, r, to)
-	q.countBytes(r, from, to)
-	m.recheckWaiters(q)
-	m.touchQueue(q)
-	r.state = to
+	m.releaseSingleton(rec, to)
+
+	// Change the state, and everything that counts tasks by state.
+	queue.live[from]--
+	queue.live[to]++
+	m.updateSummary(slot, rec, to)
+	queue.countBytes(rec, from, to)
+	m.recheckWaiters(queue)
+	m.touchQueue(queue)
+	rec.state = to
 	if to == DeadLetter || to == None || to.Finished() {
-		q.unreached.set(s, 0)
+		queue.unreached.set(slot, 0)
 	} else if from == DeadLetter {
-		q.unreached.set(s, m.indexedSince(r))
+		queue.unreached.set(slot, m.indexedSince(rec))
 	}
-	m.emit(r, from, to)
-	if r.flags&(flagBatch|flagJoined) != 0 {
-		m.countInBatches(r, from, to)
+	m.emit(rec, from, to)
+	if rec.flags&(flagBatch|flagJoined) != 0 {
+		m.countInBatches(rec, from, to)
 	}
+
+	// Enter the new state.
 	switch to {
 	case Pending:
-		m.link(s, r)
-		m.announce(q)
+		m.link(slot, rec)
+		m.announce(queue)
 	case Running:
-		m.sessions.link(&m.tasks, s, r)
-		q.running.add(&m.tasks, s)
-		m.occupy(r)
+		m.sessions.link(&m.tasks, slot, rec)
+		queue.running.add(&m.tasks, slot)
+		m.occupy(rec)
 	case DeadLetter:
-		m.expiry.watch(m, r)
-		if from == None { // an imported dead letter has no side effects
-			break
+		m.expiry.watch(m, rec)
+		if from != None { // an imported dead letter has no side effects
+			m.afterDeadLetter(rec, queue)
 		}
-		q.deadLettered++
-		m.keepKey(r)
-		m.releaseUnique(r)
-		m.parentEnded(r.id, false)
-		m.leaveSchedule(r, to)
-		m.leaveOtherRuns(r)
-		m.moveToDeadLetterQueue(r, q)
-		if spawner := m.spawnerOf(r); spawner != 0 {
-			m.childEnded(spawner, r.id, EntryFailed, []byte(m.deathText(r)))
-		}
-		m.createFailureTask(r, q)
 	case Completed, Cancelled, None:
-		m.releaseUnique(r)
-		m.parentEnded(r.id, to == Completed)
-		m.leaveSchedule(r, to)
-		m.leaveOtherRuns(r)
-		spawner, id := m.spawnerOf(r), r.id
-		m.discard(s, r)
-		if spawner != 0 && to == None { // toFinished reports the other outcomes
-			m.childEnded(spawner, id, EntryCancelled, nil)
-		}
+		m.removeEnded(slot, rec, to)
 		return
 	}
-	m.timers.set(s, m.tasks.deadline(r))
+	m.timers.set(slot, m.tasks.deadline(rec))
 }
 
-// leave removes a task from the list for its current state. It must precede any change to the fields that the list depends on (priority,
-// kind, queue, deaths, owner, order), and be followed by transit.
-func (m *Machine) leave(s slot, r *record) {
-	m.touch(s, r)
-	switch r.state {
+// afterDeadLetter reports a new dead letter to everything that waits for the task's end. The task
+// stays in memory, so that it can be retried.
+func (m *Machine) afterDeadLetter(rec *record, queue *queue) {
+	queue.deadLettered++
+	m.keepKey(rec)
+	m.releaseUnique(rec)
+	m.parentEnded(rec.id, false /* completed */)
+	m.leaveSchedule(rec, DeadLetter)
+	m.leaveOtherRuns(rec)
+
+	m.moveToDeadLetterQueue(rec, queue)
+	if spawner := m.spawnerOf(rec); spawner != 0 {
+		m.childEnded(spawner, rec.id, EntryFailed, []byte(m.deathText(rec)))
+	}
+	m.createFailureTask(rec, queue)
+}
+
+// removeEnded reports a finished or deleted task to everything that waits for its end, and frees
+// its record.
+func (m *Machine) removeEnded(slot slot, rec *record, to State) {
+	m.releaseUnique(rec)
+	m.parentEnded(rec.id, to == Completed)
+	m.leaveSchedule(rec, to)
+	m.leaveOtherRuns(rec)
+
+	// Read these before discard frees the record.
+	spawner := m.spawnerOf(rec)
+	id := rec.id
+	m.discard(slot, rec)
+	if spawner != 0 && to == None { // retire reports the other outcomes
+		m.childEnded(spawner, id, EntryCancelled, nil)
+	}
+}
+
+// leave removes a task from the list for its current state. It must precede any change to the
+// fields that the list depends on (priority, kind, queue, deaths, owner, order), and be followed by
+// transit.
+func (m *Machine) leave(slot slot, rec *record) {
+	m.touch(slot, rec)
+	switch rec.state {
 	case Pending:
-		m.unlink(r)
+		m.unlink(rec)
 	case Running:
-		if q := m.queueOf(r); q.live[Pending] > 0 && m.sessions.all[r.owner].isFull(q) {
-			m.announce(q) // the session drops below its limit for the queue
+		queue := m.queueOf(rec)
+		if queue.live[Pending] > 0 && m.sessions.all[rec.owner].isFull(queue) {
+			m.announce(queue) // the session drops below its limit for the queue
 		}
-		m.sessions.unlink(&m.tasks, r)
-		m.queueOf(r).running.remove(&m.tasks, r)
-		delete(m.undo.before, r.id)
-		m.chargeSlotTime(r)
-		m.vacate(r)
-		if r.flags&flagJournal != 0 {
-			m.settleUndone(r, false)
+		m.sessions.unlink(&m.tasks, rec)
+		queue.running.remove(&m.tasks, rec)
+		delete(m.undo.before, rec.id)
+		m.chargeSlotTime(rec)
+		m.vacate(rec)
+		if rec.flags&flagJournal != 0 {
+			m.settleUndone(rec, false)
 		}
 	case Blocked:
-		for _, p := range m.coldOf(r).waits {
-			m.stopWaiting(p)
+		for _, parent := range m.coldOf(rec).waits {
+			m.stopWaiting(parent)
 		}
 	}
-	if r.flags&flagJournal != 0 && m.isSuspended(r) {
-		m.endSuspension(r)
+	if rec.flags&flagJournal != 0 && m.isSuspended(rec) {
+		m.endSuspension(rec)
 	}
 }
 
 // deadline returns when a task's timer must fire, or 0 if it needs no timer.
-func (s *slab) deadline(r *record) Time {
-	x := s.extra(r)
-	switch r.state {
-	case Scheduled:
+func (s *slab) deadline(rec *record) Time {
+	x := s.extra(rec)
+	switch rec.state {
+	case Scheduled: // at is the run time
 		if x.expires != 0 {
 			return min(x.at, x.expires)
 		}
 		return x.at
-	case Pending:
+	case Pending: // at is the end of a sticky reservation
 		if x.at != 0 && x.expires != 0 {
 			return min(x.at, x.expires)
 		}
-		return x.at + x.expires
+		return x.at + x.expires // at most one of them is set
 	case Blocked:
-		if x.reason.Suspended() {
+		if x.reason.Suspended() { // at is the deadline of the wait
 			return x.at
 		}
 		return x.expires
-	case Running:
+	case Running: // at is the attempt's timeout
 		return x.at
 	}
 	return 0
 }
 
 // discard removes a task from memory.
-func (m *Machine) discard(s slot, r *record) {
-	if f := m.streakOfTask(r); f != nil {
-		f.tasks--
+func (m *Machine) discard(slot slot, rec *record) {
+	if streak := m.streakOfTask(rec); streak != nil {
+		streak.tasks--
 	}
-	m.timers.clear(r)
-	m.index.remove(r.id)
-	m.hashSum -= r.hash
-	shape := m.tasks.shape(r)
+	m.timers.clear(rec)
+	m.index.remove(rec.id)
+	m.hashSum -= rec.hash
+
+	// Release everything that the record refers to.
+	shape := m.tasks.shape(rec)
 	m.kinds.release(shape.kind)
 	m.dispatchKeys.release(shape.keys, &m.requirements)
-	if r.payload != 0 {
-		m.resident -= int(r.payloadLen)
-		m.arena.release(r.payload)
+	if rec.payload != 0 {
+		m.resident -= int(rec.payloadLen)
+		m.arena.release(rec.payload)
 	}
-	if r.flags&flagParents != 0 {
-		m.releaseParentRefs(r)
+	if rec.flags&flagParents != 0 {
+		m.releaseParentRefs(rec)
 	}
-	if r.flags&flagJournal != 0 {
-		m.deleteValues(r)
+	if rec.flags&flagJournal != 0 {
+		m.deleteValues(rec)
 	}
-	if r.cold != 0 {
-		m.arena.release(r.cold)
-		m.callbackFinished(r.id) // a callback task always has cold fields
+	if rec.cold != 0 {
+		m.arena.release(rec.cold)
+		m.callbackFinished(rec.id) // a callback task always has cold fields
 	}
-	m.dirty.markRemoved(r)
-	m.tasks.release(s)
+
+	m.dirty.markRemoved(rec)
+	m.tasks.release(slot)
 }
 
-// announce adds a queue to Effects.Ready, once per entry.
-func (m *Machine) announce(q *queue) {
-	if !q.announced {
-		q.announced = true
-		m.effects.Ready = append(m.effects.Ready, q.name)
+// announce adds a queue to Effects.Ready, once per entry. The dispatcher then offers its tasks to
+// waiting workers.
+func (m *Machine) announce(queue *queue) {
+	if !queue.announced {
+		queue.announced = true
+		m.effects.Ready = append(m.effects.Ready, queue.name)
 	}
 }
 
-// endAnnounced clears the announced flags at the end of an entry. The entry may have deleted an announced queue.
+// endAnnounced clears the announced flags at the end of an entry. The entry may have deleted an
+// announced queue.
 func (m *Machine) endAnnounced() {
 	for _, name := range m.effects.Ready {
-		if q := m.queueNames[name]; q != nil {
-			q.announced = false
+		if queue := m.queueNames[name]; queue != nil {
+			queue.announced = false
 		}
 	}
 }
 
-// placeFirst gives a task that becomes pending an order that puts it ahead of all other tasks of its priority.
-func (m *Machine) placeFirst(r *record) {
-	r.order = m.front
-	m.tasks.setAt(r, 0)
+// placeFirst gives a task that becomes pending an order that puts it ahead of all other tasks of
+// its priority.
+func (m *Machine) placeFirst(rec *record) {
+	rec.order = m.front
+	m.tasks.setAt(rec, 0)
 	m.front--
 }
 
-// placeLast gives a task that becomes pending an order that puts it behind all other tasks of its priority. A task that holds an ordered
-// singleton key goes to the front instead, because it blocks the key's other tasks.
-func (m *Machine) placeLast(r *record) {
-	if r.state != None && r.state != Pending && m.level >= levelReadyTime && (r.flags&flagHolds == 0 || m.level >= LevelJumps) {
-		m.tasks.extend(r).ready = m.now
+// placeLast gives a task that becomes pending an order that puts it behind all other tasks of its
+// priority. A task that holds an ordered singleton key goes to the front instead, because it blocks
+// the key's other tasks.
+func (m *Machine) placeLast(rec *record) {
+	holdsKey := rec.flags&flagHolds != 0
+
+	// A new task is ready from its enqueue time, and a pending one keeps its ready time.
+	becomesReady := rec.state != None && rec.state != Pending
+	recordsReady := m.level >= levelReadyTime && (!holdsKey || m.level >= LevelJumps)
+	if becomesReady && recordsReady {
+		m.tasks.extend(rec).ready = m.now
 	}
-	if r.flags&flagHolds != 0 {
-		m.placeFirst(r)
+
+	if holdsKey {
+		m.placeFirst(rec)
 		return
 	}
-	r.order = m.back
-	m.tasks.setAt(r, 0)
+	rec.order = m.back
+	m.tasks.setAt(rec, 0)
 	m.back++
 }
 
 // toPending makes a task pending, at the back of its priority.
-func (m *Machine) toPending(s slot, r *record) {
-	m.leave(s, r)
-	m.placeLast(r)
-	m.transit(s, r, Pending)
+func (m *Machine) toPending(slot slot, rec *record) {
+	m.leave(slot, rec)
+	m.placeLast(rec)
+	m.transit(slot, rec, Pending)
 }
 
 // toScheduled schedules a task for at, or makes it pending if at is not in the future.
-func (m *Machine) toScheduled(s slot, r *record, at Time) {
+func (m *Machine) toScheduled(slot slot, rec *record, at Time) {
 	if at <= m.now {
-		m.toPending(s, r)
+		m.toPending(slot, rec)
 		return
 	}
-	m.leave(s, r)
-	m.tasks.setAt(r, at)
-	m.transit(s, r, Scheduled)
+	m.leave(slot, rec)
+	m.tasks.setAt(rec, at)
+	m.transit(slot, rec, Scheduled)
 }
 
-func (m *Machine) toDeadLetter(s slot, r *record, why Reason) {
-	m.leave(s, r)
-	x := m.tasks.extend(r)
-	x.at, x.reason = m.now, why
-	m.transit(s, r, DeadLetter)
+// toDeadLetter makes a task a dead letter, and records when and why.
+func (m *Machine) toDeadLetter(slot slot, rec *record, why Reason) {
+	m.leave(slot, rec)
+	extra := m.tasks.extend(rec)
+	extra.at = m.now
+	extra.reason = why
+	m.transit(slot, rec, DeadLetter)
 }
 
 // toFinished completes or cancels a task and moves it to the history.
-func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []byte) {
+func (m *Machine) toFinished(slot slot, rec *record, to State, why Reason, result []byte) {
 	if to == Cancelled {
-		m.abandonChildren(r)
+		m.abandonChildren(rec)
 	}
-	m.retire(s, r, to, why, result)
+	m.retire(slot, rec, to, why, result)
 }
 
 // retire is toFinished without the effect on the task's children.
-func (m *Machine) retire(s slot, r *record, to State, why Reason, result []byte) {
+func (m *Machine) retire(slot slot, rec *record, to State, why Reason, result []byte) {
 	worker := ""
-	if r.state == Running {
-		worker = m.sessions.all[r.owner].worker
+	if rec.state == Running {
+		worker = m.sessions.all[rec.owner].worker
 	}
-	m.leave(s, r)
-	m.tasks.extend(r).reason = why
-	m.archive(r, to, worker, result)
-	m.retainOutcome(r, to, result)
-	spawner, id, outcome := m.spawnerOf(r), r.id, EntryDone
-	if to == Cancelled {
-		outcome = EntryCancelled
-	}
-	m.transit(s, r, to)
+	m.leave(slot, rec)
+	m.tasks.extend(rec).reason = why
+	m.archive(rec, to, worker, result)
+	m.retainOutcome(rec, to, result)
+
+	// Read these before transit frees the record.
+	spawner := m.spawnerOf(rec)
+	id := rec.id
+	m.transit(slot, rec, to)
+
 	if spawner != 0 {
+		outcome := EntryDone
+		if to == Cancelled {
+			outcome = EntryCancelled
+		}
 		m.childEnded(spawner, id, outcome, result)
 	}
 }
