@@ -90,7 +90,7 @@ type discovery struct {
 	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
 
 	provider *oidc.Provider
-	keys     oidc.KeySet
+	keys     *keySet
 }
 
 // identity is what a verified token says about its subject.
@@ -100,6 +100,7 @@ type identity struct {
 	hasGroups     bool // the groups are known, even if there are none
 	groupsOmitted bool // the token refers to another source for them (OpenID Connect Core, 5.6.2)
 	expiresAt     time.Time
+	signer        *signingKey
 }
 
 const (
@@ -123,7 +124,7 @@ func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (ident
 	i.mu.Lock()
 	who, ok := i.seen[hash]
 	i.mu.Unlock()
-	if ok && now.Before(who.expiresAt) {
+	if ok && now.Before(who.expiresAt) && !who.signer.withdrawn.Load() {
 		return who, nil
 	}
 	checked, err := i.check(ctx, token)
@@ -134,7 +135,7 @@ func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (ident
 	if checked.Claims(&claims) != nil || checked.Subject == "" {
 		return identity{}, unauthenticated("invalid token from %s: it has no subject", i.URL)
 	}
-	who = identity{subject: checked.Subject, expiresAt: checked.Expiry.Add(issuerSkew)}
+	who = identity{subject: checked.Subject, expiresAt: checked.Expiry.Add(issuerSkew), signer: checked.signer}
 	who.groups, who.hasGroups = groupsIn(claims, i.groupsClaim())
 	_, who.groupsOmitted = groupsIn(claims, "_claim_names."+i.groupsClaim())
 	i.remember(hash, who)
@@ -174,20 +175,26 @@ func (i *Issuer) fetchGroups(ctx context.Context, token, accessToken string, who
 	return who, nil
 }
 
+// checkedToken is a valid token and the key that signed it.
+type checkedToken struct {
+	*oidc.IDToken
+	signer *signingKey
+}
+
 // check verifies a token's signature, issuer, audience and expiry.
-func (i *Issuer) check(ctx context.Context, token string) (*oidc.IDToken, error) {
+func (i *Issuer) check(ctx context.Context, token string) (*checkedToken, error) {
 	known, err := i.discover(ctx)
 	if err != nil {
 		return nil, err
 	}
-	keys := &observedKeys{KeySet: known.keys}
-	checked, err := oidc.NewVerifier(i.URL, keys, &oidc.Config{
+	signature := &signatureCheck{issuer: known}
+	checked, err := oidc.NewVerifier(i.URL, signature, &oidc.Config{
 		SupportedSigningAlgs: known.Algorithms,
 		SkipClientIDCheck:    true, // two audiences are accepted: see below
 		Now:                  func() time.Time { return time.Now().Add(-issuerSkew) },
 	}).Verify(ctx, token)
-	if keys.fetchErr != nil {
-		return nil, i.unavailable(keys.fetchErr)
+	if signature.fetchErr != nil {
+		return nil, i.unavailable(signature.fetchErr)
 	}
 	if err == nil && !slices.Contains(checked.Audience, i.Audience) && (i.ClientID == "" || !slices.Contains(checked.Audience, i.ClientID)) {
 		err = fmt.Errorf("its audience is %q, not %q", checked.Audience, i.Audience)
@@ -195,28 +202,19 @@ func (i *Issuer) check(ctx context.Context, token string) (*oidc.IDToken, error)
 	if err != nil {
 		return nil, unauthenticated("invalid token from %s: %s", i.URL, strings.TrimPrefix(err.Error(), "oidc: "))
 	}
-	return checked, nil
-}
-
-// observedKeys distinguishes a failure to fetch the keys from a bad signature. The verifier flattens both into text.
-type observedKeys struct {
-	oidc.KeySet
-	fetchErr error
-}
-
-// VerifySignature implements oidc.KeySet.
-func (k *observedKeys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
-	payload, err := k.KeySet.VerifySignature(ctx, token)
-	k.fetchErr = errors.Unwrap(err) // oidc.RemoteKeySet wraps no other error
-	return payload, err
+	return &checkedToken{checked, signature.signer}, nil
 }
 
 // unavailable records an outage of the issuer, and returns a retryable error, because the client's token may be valid.
 func (i *Issuer) unavailable(err error) error {
+	i.recordOutage(err)
+	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
+}
+
+func (i *Issuer) recordOutage(err error) {
 	if !errors.Is(err, context.Canceled) {
 		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err.Error()))
 	}
-	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
 }
 
 // discover reads the discovery document on first use, so that a server can start while its issuer is down.
@@ -242,15 +240,17 @@ func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 	known.Algorithms = slices.DeleteFunc(known.Algorithms, func(name string) bool {
 		return name == "none" || strings.HasPrefix(name, "HS")
 	})
-	known.keys = oidc.NewRemoteKeySet(ctx, known.KeysURL)
+	known.keys = &keySet{url: known.KeysURL, client: i.httpClient()}
 	i.known.Store(known)
 	return known, nil
 }
 
 // client returns a context that carries the HTTP client for this issuer.
 func (i *Issuer) client(ctx context.Context) context.Context {
-	return oidc.ClientContext(ctx, &http.Client{Timeout: i.timeout(), Transport: i})
+	return oidc.ClientContext(ctx, i.httpClient())
 }
+
+func (i *Issuer) httpClient() *http.Client { return &http.Client{Timeout: i.timeout(), Transport: i} }
 
 // RoundTrip implements http.RoundTripper. It sends the token of TokenFile to the issuer's host, and to the jwks_uri if that demands
 // credentials: kube-apiserver publishes its keys under its advertised address rather than the issuer's name.

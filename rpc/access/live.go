@@ -61,7 +61,8 @@ func (s *streams) endAll(check func(*Principal) error) {
 	}
 }
 
-// Run ends the streams of revoked and expired tokens, and periodically stores when tokens were last used, until ctx is done.
+// Run ends the streams of revoked and expired tokens, refreshes the keys of OIDC issuers, and stores when tokens were last used,
+// until ctx is done.
 func (g *Guard) Run(ctx context.Context) {
 	if !g.On() {
 		return
@@ -69,6 +70,9 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.keepSynchronized(ctx) })
+	for _, issuer := range g.cfg.Issuers {
+		background.Go(func() { issuer.keepKeysCurrent(ctx) })
+	}
 	watch, note := time.NewTicker(revocationCheckInterval), time.NewTicker(lastUseInterval)
 	defer watch.Stop()
 	defer note.Stop()
@@ -115,6 +119,9 @@ func (d *directory) stillGrants(p *Principal, now time.Time) bool {
 		return h != nil && h.valid(now)
 	}
 	if len(p.holders) == 0 && !valid(p) || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid(h.Principal) }) {
+		return false
+	}
+	if p.signer != nil && p.signer.withdrawn.Load() {
 		return false
 	}
 	return p.expiresAt.IsZero() || now.Before(p.expiresAt)

@@ -49,6 +49,7 @@ func (g *Guard) authenticateOIDC(ctx context.Context, token string) (*Principal,
 	}
 	p := combine(name, found)
 	p.expiresAt = who.expiresAt
+	p.signer = who.signer
 	return p, nil
 }
 

@@ -16,6 +16,7 @@ type Principal struct {
 	rate      *rate.Limiter         // limits its requests to this member; nil means no limit
 	holders   []*holder             // the sources of its grants, if it has an OIDC token or a session that uses group grants
 	expiresAt time.Time             // expiry of its OIDC token; zero if it has none
+	signer    *signingKey           // the key that signed its OIDC token; nil if it has none
 	allowed   [actionCount][]string // queue patterns, by action
 	team      task.Team
 }

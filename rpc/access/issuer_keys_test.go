@@ -1,0 +1,129 @@
+package access_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/rpc/access/oidctest"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// keyRefresh is long enough for one periodic refresh of the keys.
+const keyRefresh = 3*time.Minute + time.Second
+
+// rotatingIssuer is an issuer that can publish the keys of other providers. All those keys have the same ID.
+type rotatingIssuer struct {
+	*oidctest.Provider
+	response atomic.Value // to a request for the keys; the empty string stands for status 502
+}
+
+func startRotatingIssuer(t *testing.T) *rotatingIssuer {
+	issuer := &rotatingIssuer{Provider: oidctest.Start(t, "", "")}
+	keys := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		response := issuer.response.Load()
+		if response == "" {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		fmt.Fprint(w, response)
+	}))
+	t.Cleanup(keys.Close)
+	issuer.KeysURL = keys.URL
+	return issuer
+}
+
+func (i *rotatingIssuer) publish(keys ...string) {
+	i.response.Store(`{"keys":[` + strings.Join(keys, ",") + `]}`)
+}
+
+// newKey returns a public key, and a function that signs a new token with it.
+func (i *rotatingIssuer) newKey(t *testing.T) (key string, sign func() string) {
+	signer := oidctest.Start(t, "", "")
+	response := must[*http.Response](t)(signer.Client().Get(signer.URL + "/keys"))
+	defer response.Body.Close()
+	var set struct{ Keys []json.RawMessage }
+	if err := json.NewDecoder(response.Body).Decode(&set); err != nil {
+		t.Fatal(err)
+	}
+	return string(set.Keys[0]), func() string {
+		return signer.IssueClaims("worker", "rowlock", map[string]any{"iss": i.URL, "exp": time.Now().Add(time.Hour).Unix()})
+	}
+}
+
+// watchUntilEnd opens a stream without a deadline. The channel receives the error that ends it.
+func (c *oidcCluster) watchUntilEnd(token string) <-chan error {
+	ctx := metadata.AppendToOutgoingContext(c.t.Context(), "authorization", "Bearer "+token)
+	watch, err := pb.NewWatchServiceClient(c.conn).Watch(ctx, &pb.WatchRequest{Queue: "shop"})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	must[*pb.WatchResponse](c.t)(watch.Recv())
+	ended := make(chan error, 1)
+	go func() {
+		for err == nil {
+			_, err = watch.Recv()
+		}
+		ended <- err
+	}()
+	return ended
+}
+
+func TestWithdrawnKeyEndsItsTokens(t *testing.T) {
+	issuer := startRotatingIssuer(t)
+	first, signFirst := issuer.newKey(t)
+	second, signSecond := issuer.newKey(t)
+	third, signThird := issuer.newKey(t)
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(issuer.Provider))
+		c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
+		issuer.publish(first, `{"kty":"unknown"}`, second)
+		withdrawn, kept := signFirst(), signSecond()
+		withdrawnStream, keptStream := c.watchUntilEnd(withdrawn), c.watchUntilEnd(kept)
+
+		issuer.publish(second)
+		time.Sleep(keyRefresh)
+		if len(withdrawnStream) == 0 || status.Code(<-withdrawnStream) != codes.Unauthenticated {
+			t.Error("the stream of the withdrawn key did not end as unauthenticated")
+		}
+		if len(keptStream) > 0 {
+			t.Errorf("the stream of the remaining key ended: %v", <-keptStream)
+		}
+		c.expect(withdrawn, "Unauthenticated")
+		c.expect(signFirst(), "Unauthenticated")
+		c.expect(kept, "shop shop")
+
+		issuer.publish(third)
+		c.expect(signThird(), "shop shop") // an unknown key causes a refresh
+		c.expect(kept, "Unauthenticated")
+	})
+}
+
+func TestKeysOutlastAnOutageOfTheIssuer(t *testing.T) {
+	issuer := startRotatingIssuer(t)
+	key, sign := issuer.newKey(t)
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(issuer.Provider))
+		c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
+		issuer.publish(key)
+		token := sign()
+		c.expect(token, "shop shop")
+		for _, response := range []string{"", `{"error":"maintenance"}`} {
+			issuer.response.Store(response)
+			time.Sleep(keyRefresh)
+			c.expect(token, "shop shop")
+			c.expect(sign(), "shop shop")
+		}
+		issuer.publish()
+		time.Sleep(keyRefresh)
+		c.expect(token, "Unauthenticated")
+	})
+}
