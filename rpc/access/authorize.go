@@ -5,7 +5,6 @@ import (
 	"errors"
 	"path"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -147,7 +146,7 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 	default:
 		switch {
 		case len(p.methodRight(r).Patterns) > 0:
-		case r.action == Produce: // described as enqueueing, which an enqueuer may do
+		case r.action == Produce: // an enqueuer needs to know which of its requests this is
 			return nil, denied("%s may not call %s: that requires the %s role", p.Name, path.Base(method), Producer)
 		default:
 			return nil, forbidden(p, r.action, "any queue")
@@ -194,12 +193,8 @@ func (p *Principal) TakeRate() error {
 // Forbidden returns the error that denies an action on a queue.
 func (p *Principal) Forbidden(a Action, queue string) error { return forbidden(p, a, queue) }
 
-// forbidden returns a denial that also lists the queues on which the caller has the action.
 func forbidden(p *Principal, a Action, queues string) error {
-	if !p.Somewhere(a) {
-		return denied("%s may not %s: its token has no role for that", p.Name, a.On(queues))
-	}
-	return denied("%s may not %s: it may %s", p.Name, a.On(queues), a.On(strings.Join(p.allowed[a], ", ")))
+	return p.right(a).Denial(p.Name, a.On(queues))
 }
 
 // permit returns the permit that confines an admitted request, or nil if the caller may access everything that the method can reach.
@@ -218,13 +213,14 @@ func (g *Guard) permit(p *Principal, method string) *permit.Permit {
 }
 
 func (p *Principal) right(a Action) permit.Right {
-	return permit.Right{Verb: a.On(""), Patterns: p.allowed[a]}
+	return permit.Right{Verb: wording[a].verb, Role: wording[a].role, Patterns: p.allowed[a]}
 }
 
 // methodRight returns the queues on which the caller may use a method.
 func (p *Principal) methodRight(r rule) permit.Right {
 	right := p.right(r.action)
 	if r.scope == served {
+		right.Role += " or " + wording[Work].role
 		right.Patterns = slices.Concat(right.Patterns, p.allowed[Work])
 	}
 	return right

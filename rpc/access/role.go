@@ -26,12 +26,23 @@ const (
 	actionCount
 )
 
+// wording describes each action in denials, with the least role that allows it.
+var wording = [actionCount]struct{ verb, role string }{
+	Read:       {"read task contents in ", "reader"},
+	Produce:    {"manage tasks in ", "producer"},
+	Work:       {"run tasks of ", "worker"},
+	Operate:    {"change ", "operator"},
+	Administer: {"administer the cluster", "admin"},
+	Observe:    {"read ", "viewer"},
+	Enqueue:    {"enqueue to ", "enqueuer or producer"},
+}
+
 // On describes the action on the given queues, for error messages.
 func (a Action) On(queues string) string {
 	if a == Administer {
-		return "administer the cluster"
+		return wording[a].verb
 	}
-	return [...]string{"read task contents in ", "enqueue to ", "run tasks of ", "change ", Observe: "read ", Enqueue: "enqueue to "}[a] + queues
+	return wording[a].verb + queues
 }
 
 // Role is a named set of actions.

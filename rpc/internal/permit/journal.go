@@ -3,6 +3,7 @@ package permit
 import (
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -56,6 +57,8 @@ func (p *Permit) journalWrite(v *raftfsm.View, w *task.JournalWrite) error {
 		return &fault.Task{ID: w.ID, Code: task.NotLive}
 	case w.Child == nil:
 		return nil
+	case !p.Produce.covers(w.Child.Queue):
+		return p.Produce.Denial(p.Caller, "spawn a child in "+strconv.Quote(w.Child.Queue))
 	case w.Child.Batch != 0:
 		if err := p.batchIDs([]task.ID{w.Child.Batch})(v); err != nil {
 			return err

@@ -3,6 +3,7 @@ package permit
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ const AllQueues = "*"
 // Right is one kind of access to a set of queues.
 type Right struct {
 	Verb     string   // for error messages: "read ", "enqueue to "
+	Role     string   // for error messages: the role that gives the right
 	Patterns []string // empty means no queues
 }
 
@@ -33,6 +35,19 @@ func (r Right) coversAll(queues []string) bool {
 		return r.covers(AllQueues)
 	}
 	return !slices.ContainsFunc(queues, func(queue string) bool { return !r.covers(queue) })
+}
+
+// Denial returns the error for a caller whose right does not cover an action. It names the missing role.
+func (r Right) Denial(caller, action string) error {
+	return fault.New(codes.PermissionDenied, "denied", "%s may not %s: that requires %s", caller, action, r.missing("there"))
+}
+
+// missing names the role that the caller lacks. If the caller has the right on other queues, it says where the role is needed, and lists them.
+func (r Right) missing(where string) string {
+	if len(r.Patterns) == 0 {
+		return fmt.Sprintf("the %s role", r.Role)
+	}
+	return fmt.Sprintf("the %s role %s; it may %s%s", r.Role, where, r.Verb, strings.Join(r.Patterns, ", "))
 }
 
 // State is the replicated state in which references are resolved.
@@ -93,17 +108,13 @@ func (p *Permit) decide(err error) error {
 }
 
 func (p *Permit) deny(r Right, what string) error {
-	granted := "its token has no role for that"
-	if len(r.Patterns) > 0 {
-		granted = "it may " + r.Verb + strings.Join(r.Patterns, ", ")
-	}
-	return fault.New(codes.PermissionDenied, "denied", "%s may not %s%s: %s", p.Caller, r.Verb, what, granted)
+	return r.Denial(p.Caller, r.Verb+what)
 }
 
 // denyResource returns a denial that does not reveal the resource's queues, or whether it exists.
 func (p *Permit) denyResource(r Right, kind string, name any) error {
-	return fault.New(codes.PermissionDenied, "denied", "%s %v does not exist or is not accessible to %s, which may %s%s",
-		kind, name, p.Caller, r.Verb, strings.Join(r.Patterns, ", "))
+	return fault.New(codes.PermissionDenied, "denied", "%s %v does not exist or is not accessible to %s: access requires %s",
+		kind, name, p.Caller, r.missing("on its queues"))
 }
 
 // queue checks a queue or pattern. The empty name means all queues.

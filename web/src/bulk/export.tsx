@@ -38,7 +38,7 @@ export function exportLine(t: Task): string {
 
 /** Returns why an export of the tasks would be incomplete, if it would. */
 export function exportRefusal(tasks: Task[]): string | undefined {
-  if (tasks.some((t) => t.redacted)) return "An export includes payloads, which your token may not read.";
+  if (tasks.some((t) => t.redacted)) return "An export includes payloads, so it requires the reader role.";
   if (tasks.some((t) => t.journal)) return "Some tasks have recorded steps. To export them with their steps, use 'rowlock task export'.";
   return undefined;
 }
