@@ -149,7 +149,8 @@ async def _call(transport: Transport, session: aiohttp.ClientSession, request: R
     call = Call(transport.route, request.method, retry_for - spent, transport.attempt_timeout, request.wait)
     while not transport.closed:
         member = call.begin()
-        attempt = asyncio.ensure_future(_attempt(session, member, request.method, path, transport.token(), data))
+        token = transport.token()
+        attempt = asyncio.ensure_future(_attempt(session, member, request.method, path, token, data))
         try:
             while not (await asyncio.wait([attempt], timeout=TICK))[0]:
                 try:
@@ -158,7 +159,7 @@ async def _call(transport: Transport, session: aiohttp.ClientSession, request: R
                     raise of_network(member, e, connected=True, sent=True) from None
             message = decode(member, attempt.result())
         except Failure as failure:
-            pause = call.failed(failure)
+            pause = transport.failed(call, failure, token)
         else:
             transport.route.reached(member)
             return message

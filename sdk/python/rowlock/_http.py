@@ -8,7 +8,7 @@ import re
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Protocol
 from urllib.parse import urlencode
 
@@ -135,12 +135,13 @@ class Transport:
         while True:
             self._check_open(line)
             member = call.begin()
+            token = self.token()
             try:
-                message = decode(member, self._attempt(call, method, path, data, line))
+                message = decode(member, self._attempt(call, method, path, token, data, line))
             except Failure as failure:
                 if line is not None and line.closed:
                     raise errors.ClosedError("the call was cancelled") from None
-                resume_at = time.monotonic() + call.failed(failure)
+                resume_at = time.monotonic() + self.failed(call, failure, token)
             else:
                 self.route.reached(member)
                 return message
@@ -162,8 +163,17 @@ class Transport:
             raise errors.DeniedError("the token contains a control character")
         return token
 
-    def _attempt(self, call: Call, method: str, path: str, data: bytes, line: Line | None) -> Response:
-        member, token = call.member, self.token()
+    def failed(self, call: Call, failure: Failure, token: str) -> float:
+        """Like `Call.failed`, but retry at once if the attempt's token was rejected and the token file has another by now."""
+        if failure.error.status == "UNAUTHENTICATED":
+            with suppress(errors.DeniedError):  # the file cannot be read
+                if self.token() != token:
+                    call.restart()
+                    return 0.0
+        return call.failed(failure)
+
+    def _attempt(self, call: Call, method: str, path: str, token: str, data: bytes, line: Line | None) -> Response:
+        member = call.member
         connection = member.take()
         reused, sent = connection is not None, False
         while True:

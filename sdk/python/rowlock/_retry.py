@@ -124,6 +124,10 @@ class Call:
         limit = self._suspect_after + self.member.urgent_timeout() if self._urgent else CONNECT_TIMEOUT
         return min(limit, CONNECT_TIMEOUT, max(self.expires_at - time.monotonic(), TICK))
 
+    def restart(self) -> None:
+        """Count `retry_for` from now."""
+        self._start = time.monotonic()
+
     def doubt(self) -> None:
         """Record that the current attempt may have been applied."""
         if self._writes:

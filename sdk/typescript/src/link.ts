@@ -89,13 +89,15 @@ export class Link implements Caller {
     let start = call.since ?? performance.now();
     let doubts: Set<Member> | undefined; // where an attempt may have been applied
     let misconfigured: Set<Member> | undefined;
+    let renewals = 0;
     for (let failures = 1; ; failures++) {
       const member = this.#current;
       const sentAt = performance.now();
       let result: object | Failure;
+      let token: string | undefined;
       try {
         const given = this.#token();
-        const token = given instanceof Promise ? await given : given;
+        token = given instanceof Promise ? await given : given;
         this.#checkOpen(signal);
         const left = retryFor > 0 ? start + Math.max(retryFor, SHORTEST_CALL) - sentAt : Number.POSITIVE_INFINITY;
         const timeout = Math.min(this.patience.attemptTimeout, Math.max(left, SHORTEST_ATTEMPT)) + wait;
@@ -117,6 +119,11 @@ export class Link implements Caller {
       if (this.#closed || signal?.aborted) continue; // #checkOpen throws
 
       const error = this.#judge(member, result);
+      if (error.reason === "unauthenticated" && (await this.#isReplaced(token, renewals))) {
+        renewals++;
+        start = performance.now();
+        continue;
+      }
       misconfigured ??= new Set();
       const elsewhere = result.source === "setup" && misconfigured.add(member).size < this.#members.length;
       if (!(isRetryable(error) || elsewhere) || (doubts.size > 0 && !call.once)) throw ended(error, doubts);
@@ -223,6 +230,16 @@ export class Link implements Caller {
     const listeners = [signal, this.#closing.signal].map((s) => onAbort(s, () => stop.abort()));
     await sleep(ms, stop.signal);
     for (const forget of listeners) forget();
+  }
+
+  /** Reports whether there is a new token to try. A function gets one chance, because it may never return the same token twice. */
+  async #isReplaced(rejected: string | undefined, renewals: number): Promise<boolean> {
+    if (renewals > 0 && !this.connection.tokenFile) return false;
+    try {
+      return (await this.#token()) !== rejected;
+    } catch {
+      return false; // the call reports the rejection
+    }
   }
 
   #token(): string | undefined | Promise<string | undefined> {

@@ -1,0 +1,60 @@
+// A token that is replaced while a request is in flight.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, it } from "node:test";
+import { RowlockError, task } from "@rowlock/sdk";
+import { binary, serverForFile } from "./server.js";
+
+const dir = mkdtempSync(join(tmpdir(), "rowlock-rotation-"));
+after(() => rmSync(dir, { recursive: true }));
+const bootstrap = join(dir, "bootstrap");
+execFileSync(binary, ["token", "new", "--out", bootstrap], { stdio: "pipe" });
+const { server, client: admin } = await serverForFile({
+  flags: ["--bootstrap-token-file", bootstrap],
+  config: { tokenFile: bootstrap },
+});
+
+const isDenied = (e: unknown): boolean => RowlockError.is(e, "denied");
+
+async function createToken(name: string): Promise<string> {
+  const { secret } = await admin.call<{ secret: string }>("POST", "/tokens", { name, grants: [{ role: "worker" }] });
+  return secret;
+}
+
+it("a worker runs until its current token is revoked", { timeout: 120_000 }, async (t) => {
+  const tokenFile = join(dir, "token");
+  writeFileSync(tokenFile, await createToken("w0"));
+  const client = server.client({ tokenFile });
+  t.after(() => client.close());
+  const ping = task("ping", (_: undefined) => {});
+  const working = client.work(ping);
+  async function runTask(): Promise<void> {
+    const { id } = await admin.enqueue(ping, undefined);
+    await Promise.race([admin.wait(id), working]);
+  }
+
+  await runTask();
+  for (const n of [1, 2]) {
+    writeFileSync(`${tokenFile}.new`, await createToken(`w${n}`));
+    renameSync(`${tokenFile}.new`, tokenFile);
+    await admin.call("DELETE", `/tokens/w${n - 1}`);
+    await runTask();
+  }
+  await admin.call("DELETE", "/tokens/w2");
+  await assert.rejects(working, isDenied);
+});
+
+it("a call tries one more token from a function", { timeout: 120_000 }, async (t) => {
+  const valid = await createToken("function");
+  let calls = 0;
+  const renewed = server.client({ token: () => (calls++ === 0 ? "expired" : valid) });
+  t.after(() => renewed.close());
+  await renewed.call("GET", "/whoami");
+
+  const neverValid = server.client({ token: () => `invalid${calls++}` });
+  t.after(() => neverValid.close());
+  await assert.rejects(neverValid.call("GET", "/whoami"), isDenied);
+});
