@@ -37,6 +37,9 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size", "audit-files")
 }
 
+// insecureVariable follows advice to pass --insecure. An argument of 'docker run' would replace the image's whole command.
+const insecureVariable = " (in a container, set ROWLOCK_INSECURE=true)"
+
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.insecure, "insecure", false,
@@ -126,7 +129,7 @@ func (a *accessFlags) exposed(listeners []listener, security *cert.Security, cre
 	default:
 		return nil
 	}
-	return cli.Exitf(cli.ExitRefused, "--%s is not a loopback address: %s, or pass --insecure on a trusted network", port, remedy)
+	return cli.Exitf(cli.ExitRefused, "--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureVariable, port, remedy)
 }
 
 // authRequiredError adds advice to server.ErrAuthRequired.
@@ -136,5 +139,5 @@ func (s *serveFlags) authRequiredError(err error) error {
 		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
 	}
 	return cli.Exitf(cli.ExitRefused, "%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
-		"'rowlock server --insecure'", err, reachable(s.listeners()), remedy, s.dataDir)
+		"'rowlock server --insecure'"+insecureVariable, err, reachable(s.listeners()), remedy, s.dataDir)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/server"
 )
 
 // TestExposedServerNeedsProtection checks which configurations may bootstrap a cluster on an address that other machines can reach.
@@ -40,5 +41,10 @@ func TestExposedServerNeedsProtection(t *testing.T) {
 	err := (&accessFlags{}).exposed([]listener{{"api-addr", ":7300"}}, nil, "/credentials")
 	if err == nil || !strings.Contains(err.Error(), "tls.crt, tls.key, ca.crt and token into --credentials-dir /credentials") {
 		t.Errorf("missing credentials directory: got %v, want advice that names its files", err)
+	}
+	for _, err := range []error{err, (&serveFlags{}).authRequiredError(server.ErrAuthRequired)} {
+		if err == nil || !strings.Contains(err.Error(), "ROWLOCK_INSECURE=true") {
+			t.Errorf("got %v, want advice that works in a container", err)
+		}
 	}
 }
