@@ -8,11 +8,15 @@ image:
   repository: rowlock
   # -- Image version, by default that of the chart. Changing it starts a rolling upgrade
   tag: 0.9.0
+  # -- `sha256:…`, which takes precedence over the tag
+  digest: ""
   pullPolicy: IfNotPresent
 # -- Names of Secrets with registry credentials
 imagePullSecrets: []
 # -- Base name for all objects (default: the release name)
 fullnameOverride: ""
+# -- Labels for all pods and other objects, except for volumes, Secrets and `extraObjects`
+commonLabels: {}
 
 # -- Number of members; use an odd number
 replicaCount: 3
@@ -40,6 +44,18 @@ credentials:
   hosts: []
   # -- Annotations for the Jobs' pods, for example to exclude them from a service mesh
   podAnnotations: {}
+
+jobs:
+  # -- Resources of the Jobs and the test, merged with the defaults
+  # @default -- Requests of 50m and 64Mi, limit of 256Mi
+  resources: {}
+
+service:
+  # -- Type of the clients' Service. External clients also need `credentials.hosts` and `networkPolicy.clients`
+  type: ClusterIP
+  annotations: {}
+  # -- Declare the protocol of the headless Service's port `http`. Set it for Istio, which infers plaintext from that name
+  headlessAppProtocol: false
 
 tls:
   # -- Secret with the member certificate and CA: tls.crt, tls.key and ca.crt (default: NAME-tls, generated)
@@ -90,8 +106,13 @@ resources:
   limits:
     memory: 2Gi
 
+# -- Timings of the members' `startup`, `liveness` and `readiness` probes, such as {startup: {failureThreshold: 360}}
+probes: {}
+
 # -- `soft` prefers separate nodes for members; `hard` requires them
 antiAffinity: soft
+# -- The members' affinity, added to `antiAffinity`. Its `nodeAffinity` applies to all pods except the workers
+affinity: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -102,6 +123,8 @@ serviceAccount:
   # -- Annotations for the members' service account, such as eks.amazonaws.com/role-arn
   annotations: {}
 
+# -- Omit the user and groups from `podSecurityContext`
+openshift: false
 # -- Security context of all pods. Set a field to null to omit it
 # @default -- User and group 65532, as the `restricted` Pod Security Standard requires
 podSecurityContext:
@@ -183,6 +206,10 @@ dashboards:
     grafana_dashboard: "1"
   # -- ConfigMap annotations, such as grafana_folder: Rowlock
   annotations: {}
+
+workerDefaults:
+  # -- Requests and limits for the workers and handlers that do not set them
+  resources: {}
 
 # -- Worker pools. Each is a Deployment named NAME-POOL
 # @default -- One pool for the queue `default`, with an example handler

@@ -381,3 +381,35 @@ func TestSchema(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceValues(t *testing.T) {
+	files, err := render(t, "service: {type: LoadBalancer, annotations: {scheme: internal}, headlessAppProtocol: true}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var services [2]corev1.Service
+	for i, document := range strings.Split(files["services.yaml"], "\n---\n") {
+		if err := yaml.UnmarshalStrict([]byte(document), &services[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	headless, clients := services[0], services[1]
+	if protocol := headless.Spec.Ports[2].AppProtocol; protocol == nil || *protocol != "https" || headless.Spec.Type != "" {
+		t.Errorf("the headless Service is %v", headless)
+	}
+	if clients.Spec.Type != corev1.ServiceTypeLoadBalancer || clients.Annotations["scheme"] != "internal" {
+		t.Errorf("the clients' Service is %v", clients)
+	}
+}
+
+func TestInvalidValuesAreNamed(t *testing.T) {
+	for values, want := range map[string]string{
+		"commonLabels: {app.kubernetes.io/name: shop}": "commonLabels cannot set app.kubernetes.io/name",
+		"image: {digest: abc}":                         "digest",
+		"probes: {startup: {periodSeconds: 0}}":        "periodSeconds",
+	} {
+		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", values, err, want)
+		}
+	}
+}

@@ -4,12 +4,33 @@
 {{- end -}}
 
 {{- define "rowlock.image" -}}
-{{- .Values.image.repository -}}{{- with .Values.image.tag }}:{{ . }}{{ end -}}
+{{- .Values.image.repository -}}{{- with .Values.image.tag }}:{{ . }}{{ end -}}{{- with .Values.image.digest }}@{{ . }}{{ end -}}
 {{- end -}}
 
 {{- define "rowlock.member" -}}
 app.kubernetes.io/name: {{ include "rowlock.name" . }}
 app.kubernetes.io/component: member
+{{- end -}}
+
+{{/* The lines of commonLabels, from a list of the chart's context, the indentation and optional labels that take precedence. */}}
+{{- define "rowlock.userLabels" -}}
+{{- $common := (first .).Values.commonLabels | default dict -}}
+{{- range list "app.kubernetes.io/name" "app.kubernetes.io/component" "prometheus-job" -}}
+  {{- if hasKey $common . }}{{ fail (printf "commonLabels cannot set %s, which the chart's selectors use" .) }}{{ end -}}
+{{- end -}}
+{{- $all := prepend (slice . 2) $common -}}
+{{- with include "rowlock.override" $all | fromYaml }}{{ toYaml . | nindent (index $ 1) }}{{ end -}}
+{{- end -}}
+
+{{/* A probe's timings, from a list of the configured ones and the default period, timeout and failure threshold. */}}
+{{- define "rowlock.probeTimings" -}}
+{{- $configured := first . | default dict -}}
+periodSeconds: {{ $configured.periodSeconds | default (index . 1) | int }}
+timeoutSeconds: {{ $configured.timeoutSeconds | default (index . 2) | int }}
+failureThreshold: {{ $configured.failureThreshold | default (index . 3) | int }}
+{{- with $configured.initialDelaySeconds }}
+initialDelaySeconds: {{ int . }}
+{{- end }}
 {{- end -}}
 
 {{- define "rowlock.tlsSecret" -}}
@@ -74,7 +95,9 @@ securityContext:
 {{- define "rowlock.podSecurity" -}}
 {{- $default := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" -}}
 {{- $_ := set $default "seccompProfile" (dict "type" "RuntimeDefault") -}}
-{{- include "rowlock.override" (prepend (rest .) ((first .).Values.podSecurityContext | default $default)) -}}
+{{- $context := (first .).Values.podSecurityContext | default $default -}}
+{{- if (first .).Values.openshift }}{{ $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}{{ end -}}
+{{- include "rowlock.override" (prepend (rest .) $context) -}}
 {{- end -}}
 
 {{/* The members' service account, or nothing if they need none. */}}

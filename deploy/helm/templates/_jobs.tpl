@@ -4,6 +4,24 @@ app.kubernetes.io/name: {{ include "rowlock.name" . }}
 app.kubernetes.io/component: credentials.job
 {{- end -}}
 
+{{/* The resources of the Jobs and the test. The defaults are text, because toYaml would reorder them and so rename the Jobs. */}}
+{{- define "rowlock.jobResources" -}}
+{{- $defaults := include "rowlock.defaultJobResources" . -}}
+{{- with (.Values.jobs).resources -}}
+  {{- mergeOverwrite (fromYaml $defaults) . | toYaml -}}
+{{- else -}}
+  {{- $defaults -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "rowlock.defaultJobResources" -}}
+requests:
+  cpu: 50m
+  memory: 64Mi
+limits:
+  memory: 256Mi
+{{- end -}}
+
 {{/* The spec of a Job that runs 'rowlock kubernetes', from a list of the chart's context and the command's arguments. */}}
 {{- define "rowlock.jobSpec" -}}
 {{- $args := last . -}}
@@ -15,6 +33,7 @@ template:
   metadata:
     labels:
       {{- include "rowlock.jobLabels" . | nindent 6 }}
+      {{- include "rowlock.userLabels" (list . 6) }}
     {{- with (.Values.credentials).podAnnotations }}
     annotations:
       {{- toYaml . | nindent 6 }}
@@ -25,6 +44,10 @@ template:
     enableServiceLinks: false
     {{- include "rowlock.pullSecrets" . | nindent 4 | trimSuffix "\n    " }}
     {{- include "rowlock.placement" .Values | nindent 4 | trimSuffix "\n    " }}
+    {{- with (.Values.affinity).nodeAffinity }}
+    affinity:
+      nodeAffinity: {{ toJson . }}
+    {{- end }}
     securityContext:
       {{- include "rowlock.podSecurity" (list .) | nindent 6 }}
     containers:
@@ -34,11 +57,7 @@ template:
         args:
           {{- concat (list "kubernetes") $args (ternary list (list (printf "--namespace=%s" .Release.Namespace)) $quotas) | toYaml | nindent 10 }}
         resources:
-          requests:
-            cpu: 50m
-            memory: 64Mi
-          limits:
-            memory: 256Mi
+          {{- include "rowlock.jobResources" . | nindent 10 }}
         {{- include "rowlock.containerSecurity" (list .) | nindent 8 }}
     {{- if and $connects (not .Values.insecure) }}
         env:
@@ -71,6 +90,7 @@ metadata:
   namespace: {{ $root.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" $root | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $root 4) }}
   annotations:
     argocd.argoproj.io/hook: Sync
     argocd.argoproj.io/hook-delete-policy: BeforeHookCreation

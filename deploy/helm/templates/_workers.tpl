@@ -29,3 +29,16 @@ keeps it in the values, so it is replaced by the current example.
 {{- end -}}
 {{- toYaml $handler -}}
 {{- end -}}
+
+{{/*
+The resources of a container in a pool, from a list of the chart's context, the container's own resources, and those that it gets if it
+has none. workerDefaults completes the former and overrides the latter.
+*/}}
+{{- define "rowlock.poolResources" -}}
+{{- $shared := ((first .).Values.workerDefaults).resources | default dict | deepCopy -}}
+{{- with index . 1 -}}
+  {{- mergeOverwrite $shared . | toYaml -}}
+{{- else -}}
+  {{- mergeOverwrite (last .) $shared | toYaml -}}
+{{- end -}}
+{{- end -}}

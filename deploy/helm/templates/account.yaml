@@ -8,6 +8,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
   {{- with (.Values.serviceAccount).annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -21,6 +22,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -34,6 +36,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

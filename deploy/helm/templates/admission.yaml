@@ -7,6 +7,7 @@ metadata:
   name: {{ $name }}.{{ .Release.Namespace }}.rowlock
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   matchConstraints:
     namespaceSelector:
@@ -52,6 +53,7 @@ metadata:
   name: {{ $name }}.{{ .Release.Namespace }}.rowlock
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   policyName: {{ $name }}.{{ .Release.Namespace }}.rowlock
   validationActions: [Deny]

@@ -14,6 +14,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   secretName: {{ include "rowlock.tlsSecret" . }}
   issuerRef:

@@ -47,6 +47,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -55,6 +56,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 rules:
   # Kubernetes cannot restrict 'create' by name.
   - apiGroups: [""]
@@ -72,6 +74,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -98,11 +101,17 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   schedule: "17 3 * * 2"
   concurrencyPolicy: Replace
   successfulJobsHistoryLimit: 1
   jobTemplate:
+    {{- with include "rowlock.userLabels" (list . 8) }}
+    metadata:
+      labels:
+        {{- . }}
+    {{- end }}
     spec:
       {{- include "rowlock.jobSpec" (list . (prepend $certificateArgs "secrets")) | nindent 6 }}
 {{- end }}

@@ -14,6 +14,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
   annotations:
     rowlock/replica-count: {{ .Values.replicaCount | quote }}
     rowlock/pod-checksum: {{ $checksum | quote }}
@@ -69,9 +70,7 @@ spec:
     metadata:
       labels:
         {{- include "rowlock.member" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "rowlock.userLabels" (list . 8 .Values.podLabels) }}
       annotations:
         kubectl.kubernetes.io/default-container: rowlock
         {{- with .Values.podAnnotations }}
@@ -93,13 +92,27 @@ spec:
       securityContext:
         {{- include "rowlock.podSecurity" (list .) | nindent 8 }}
       {{- if eq .Values.antiAffinity "hard" }}
+      {{- $affinity := .Values.affinity | default dict }}
       affinity:
+        {{- with omit $affinity "podAntiAffinity" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         podAntiAffinity:
+          {{- with ($affinity.podAntiAffinity).preferredDuringSchedulingIgnoredDuringExecution }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
                   {{- include "rowlock.member" . | nindent 18 }}
+            {{- with ($affinity.podAntiAffinity).requiredDuringSchedulingIgnoredDuringExecution }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- else if .Values.affinity }}
+      affinity:
+        {{- toYaml .Values.affinity | nindent 8 }}
       {{- end }}
       # One member per node, spread across zones, if there are enough of them.
       topologySpreadConstraints:
@@ -235,27 +248,21 @@ spec:
               path: /healthz
               port: http
               scheme: {{ ternary "HTTPS" "HTTP" $secured }}
-            periodSeconds: 5
-            timeoutSeconds: 5
-            failureThreshold: 180
+            {{- include "rowlock.probeTimings" (list (.Values.probes).startup 5 5 180) | nindent 12 }}
           # Checks only this process, because restarting members would not restore a lost quorum.
           livenessProbe:
             httpGet:
               path: /healthz
               port: http
               scheme: {{ ternary "HTTPS" "HTTP" $secured }}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 3
+            {{- include "rowlock.probeTimings" (list (.Values.probes).liveness 10 5 3) | nindent 12 }}
           # Ready when a leader is known and this member is up to date.
           readinessProbe:
             httpGet:
               path: /readyz
               port: http
               scheme: {{ ternary "HTTPS" "HTTP" $secured }}
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 3
+            {{- include "rowlock.probeTimings" (list (.Values.probes).readiness 2 2 3) | nindent 12 }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           {{- include "rowlock.containerSecurity" (list .) | nindent 10 }}

@@ -8,9 +8,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rowlock.userLabels" (list $ 4 .Values.serviceMonitor.labels) }}
 spec:
   # The alerting rules select this job name.
   jobLabel: prometheus-job
@@ -58,9 +56,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
-    {{- with .Values.prometheusRule.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rowlock.userLabels" (list $ 4 .Values.prometheusRule.labels) }}
 spec:
   {{- /* An alert about absent series has only the labels of its selector. */}}
   {{- $absent := `absent_over_time(up{job="rowlock"` }}

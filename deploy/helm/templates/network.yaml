@@ -8,6 +8,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   podSelector:
     matchLabels:
@@ -44,6 +45,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     app.kubernetes.io/name: {{ include "rowlock.name" $ }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   podSelector:
     matchLabels:

@@ -18,6 +18,7 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 automountServiceAccountToken: false
 ---
 {{ include "rowlock.job" (list . (list "quotas" (toJson (.Values.quotas | default list)) $manager $addr)) }}

@@ -21,6 +21,7 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   scaleTargetRef:
     apiVersion: apps/v1
@@ -71,6 +72,7 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   scaleTargetRef:
     name: {{ $name }}-{{ $pool.name }}
@@ -103,6 +105,7 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   secretTargetRef:
     - parameter: caCert

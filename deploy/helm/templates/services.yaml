@@ -8,6 +8,7 @@ metadata:
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
     prometheus-job: rowlock
+    {{- include "rowlock.userLabels" (list $ 4) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -23,6 +24,9 @@ spec:
     - name: http
       port: 7302
       targetPort: http
+      {{- if (.Values.service).headlessAppProtocol }}
+      appProtocol: {{ ternary "http" "https" .Values.insecure }}
+      {{- end }}
 ---
 # Routes clients and workers to the ready members. Any member accepts any request.
 apiVersion: v1
@@ -32,7 +36,15 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
+  {{- with (.Values.service).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- if ne ((.Values.service).type | default "ClusterIP") "ClusterIP" }}
+  type: {{ .Values.service.type }}
+  {{- end }}
   selector:
     {{- include "rowlock.member" . | nindent 4 }}
   ports:

@@ -16,9 +16,9 @@ kind: Pod
 metadata:
   name: {{ $name }}-stopped-member
   namespace: {{ .Release.Namespace | quote }}
-  {{- with .Values.podLabels }}
+  {{- with include "rowlock.userLabels" (list . 4 .Values.podLabels) }}
   labels:
-    {{- toYaml . | nindent 4 }}
+    {{- . }}
   {{- end }}
   {{- with .Values.podAnnotations }}
   annotations:
@@ -34,6 +34,10 @@ spec:
   enableServiceLinks: false
   {{- include "rowlock.pullSecrets" . | nindent 2 | trimSuffix "\n  " }}
   {{- include "rowlock.placement" .Values | nindent 2 | trimSuffix "\n  " }}
+  {{- with (.Values.affinity).nodeAffinity }}
+  affinity:
+    nodeAffinity: {{ toJson . }}
+  {{- end }}
   securityContext:
     {{- include "rowlock.podSecurity" (list .) | nindent 4 }}
   containers:

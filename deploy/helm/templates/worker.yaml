@@ -17,6 +17,7 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
   {{- $autoscaled := or $pool.autoscaled $pool.autoscale }}
   annotations:
     rowlock/replica-count: {{ ternary (dig "replicaCount" 1 $pool) "autoscaled" (not $autoscaled) | quote }}
@@ -38,9 +39,7 @@ spec:
       labels:
         app.kubernetes.io/name: {{ $name }}
         app.kubernetes.io/component: {{ $pool.name }}
-        {{- with $pool.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "rowlock.userLabels" (list $ 8 $pool.podLabels) }}
       annotations:
         kubectl.kubernetes.io/default-container: rowlock
         {{- with $pool.podAnnotations }}
@@ -58,6 +57,10 @@ spec:
       {{- include "rowlock.placement" $pool | nindent 6 | trimSuffix "\n      " }}
       securityContext:
         {{- include "rowlock.podSecurity" (list $ $pool.podSecurityContext) | nindent 8 }}
+      {{- with $pool.affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -94,7 +97,7 @@ spec:
           startupProbe:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          {{- with .resources }}
+          {{- with include "rowlock.poolResources" (list $ .resources dict) | fromYaml }}
           resources:
             {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -178,12 +181,11 @@ spec:
             httpGet:
               path: /metrics?ready
               port: worker-metrics
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
+            {{- include "rowlock.probeTimings" (list ($pool.probes).readiness 2 2 2) | nindent 12 }}
           {{- end }}
           resources:
-            {{- toYaml ($pool.resources | default (dict "requests" (dict "cpu" "100m" "memory" "64Mi") "limits" (dict "memory" "256Mi"))) | nindent 12 }}
+            {{- $default := dict "requests" (dict "cpu" "100m" "memory" "64Mi") "limits" (dict "memory" "256Mi") }}
+            {{- include "rowlock.poolResources" (list $ $pool.resources $default) | nindent 12 }}
           {{- include "rowlock.containerSecurity" (list $ $pool.securityContext) | nindent 10 }}
           volumeMounts:
             - name: tmp

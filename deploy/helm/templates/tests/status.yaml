@@ -4,6 +4,10 @@ kind: Pod
 metadata:
   name: {{ include "rowlock.name" . }}-test
   namespace: {{ $.Release.Namespace | quote }}
+  {{- with include "rowlock.userLabels" (list . 4) }}
+  labels:
+    {{- . }}
+  {{- end }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -13,6 +17,10 @@ spec:
   enableServiceLinks: false
   {{- include "rowlock.pullSecrets" . | nindent 2 | trimSuffix "\n  " }}
   {{- include "rowlock.placement" .Values | nindent 2 | trimSuffix "\n  " }}
+  {{- with (.Values.affinity).nodeAffinity }}
+  affinity:
+    nodeAffinity: {{ toJson . }}
+  {{- end }}
   securityContext:
     {{- include "rowlock.podSecurity" (list .) | nindent 4 }}
   containers:
@@ -30,11 +38,7 @@ spec:
           readOnly: true
       {{- end }}
       resources:
-        requests:
-          cpu: 50m
-          memory: 64Mi
-        limits:
-          memory: 256Mi
+        {{- include "rowlock.jobResources" . | nindent 8 }}
       {{- include "rowlock.containerSecurity" (list .) | nindent 6 }}
   {{- if not .Values.insecure }}
   volumes:

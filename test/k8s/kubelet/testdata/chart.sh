@@ -4,7 +4,7 @@ doc deploy/helm/README.md#helm-chart
 helm get notes rowlock -n rowlock | grep '^  kubectl ' >notes.sh
 test "$(wc -l <notes.sh)" = 2
 bash -e notes.sh
-doc deploy/helm/README.md#credentials
+doc deploy/helm/README.md#troubleshooting
 doc deploy/helm/README.md#connect-a-client
 doc docs/runbook/connect.md#a-client-cannot-connect
 
