@@ -104,7 +104,7 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 		}
 		group, suspend := context.WithCancelCause(ctx)
 		defer suspend(nil)
-		socket, err := listenForSteps(ctx, func() { suspend(steps.ErrSuspended) })
+		socket, err := listenForSteps(ctx, t, func() { suspend(steps.ErrSuspended) })
 		if err != nil {
 			warned.Do(func() {
 				config.Logger.Warn("cannot create ROWLOCK_STEP_SOCKET; programs cannot use 'rowlock step'", "error", err)
@@ -209,6 +209,7 @@ func (c Config) env(t *worker.RawTask) []string {
 		"ROWLOCK_QUEUE="+t.Queue,
 		"ROWLOCK_KIND="+t.Kind,
 		"ROWLOCK_ATTEMPT="+strconv.Itoa(t.Attempt),
+		"ROWLOCK_LAST_ATTEMPT="+strconv.FormatBool(t.IsLastAttempt()),
 		"ROWLOCK_LEASE_TOKEN="+strconv.FormatUint(t.Fence(), 10),
 		"ROWLOCK_TOKEN="+strconv.FormatUint(t.Fence(), 10), // the former name of ROWLOCK_LEASE_TOKEN
 	)

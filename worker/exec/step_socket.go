@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
+	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -29,6 +31,7 @@ const (
 type stepSocket struct {
 	path     string
 	listener net.Listener
+	task     *worker.RawTask
 	script   *script
 	jobs     jobs
 	abort    func()          // lets the running steps of a script that has failed end
@@ -39,7 +42,7 @@ type stepSocket struct {
 	drained  sync.Map // the pipes that drainInput holds
 }
 
-func listenForSteps(ctx context.Context, kill func()) (*stepSocket, error) {
+func listenForSteps(ctx context.Context, t *worker.RawTask, kill func()) (*stepSocket, error) {
 	parent := os.TempDir()
 	if len(parent) > maxTempDir || !filepath.IsAbs(parent) {
 		parent = "/tmp"
@@ -48,7 +51,7 @@ func listenForSteps(ctx context.Context, kill func()) (*stepSocket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &stepSocket{path: filepath.Join(dir, "socket"), script: &script{}, kill: kill, abort: func() {}}
+	s := &stepSocket{path: filepath.Join(dir, "socket"), task: t, script: &script{}, kill: kill, abort: func() {}}
 	if j := journal.From(ctx); j != nil {
 		s.abort = j.Abort
 	}
@@ -101,6 +104,10 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	var req stepsocket.Request
 	if err := in.Decode(&req); err != nil {
 		_ = out.Encode(stepsocket.Response{Code: stepsocket.ExitError, Error: "the worker cannot read the request: " + err.Error()})
+		return
+	}
+	if req.Op == stepsocket.LastAttempt { // it is not a step, so the script has not continued past an earlier failure
+		_ = out.Encode(stepsocket.Response{Output: fmt.Appendln(nil, s.task.IsLastAttempt())})
 		return
 	}
 	c := &connection{command: s.jobs.enter(peerOf(conn)), out: out, outcome: make(chan stepsocket.Outcome, 1)}

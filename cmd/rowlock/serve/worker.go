@@ -43,8 +43,8 @@ fails, the end of its stdout. The exit code determines the outcome:
   100    fail permanently
   other  fail and retry, with the end of stderr, or else of stdout, as the error
 
-The program inherits the worker's environment, plus ROWLOCK_TASK_ID, ROWLOCK_QUEUE, ROWLOCK_KIND,
-ROWLOCK_ATTEMPT and ROWLOCK_LEASE_TOKEN (the fencing token, also in ROWLOCK_TOKEN for older scripts).
+The program inherits the worker's environment, plus ROWLOCK_TASK_ID, ROWLOCK_QUEUE, ROWLOCK_KIND, ROWLOCK_ATTEMPT,
+ROWLOCK_LAST_ATTEMPT and ROWLOCK_LEASE_TOKEN (the fencing token, also in ROWLOCK_TOKEN for older scripts).
 Scheduled tasks also get ROWLOCK_SCHEDULE and ROWLOCK_NOMINAL_TIME, batch tasks and callbacks get
 ROWLOCK_BATCH_ID, and tasks with dependencies get ROWLOCK_PARENTS_FILE. If the program runs rowlock commands,
 they use the worker's address and credentials by default. With 'rowlock step', it can record its progress and

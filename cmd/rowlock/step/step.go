@@ -57,7 +57,7 @@ Exit codes:
 		spawnCommand(p),
 		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
 		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
-		candidateCommand(p), allCommand(p), firstCommand(p), patchedCommand(p), nowCommand(p),
+		candidateCommand(p), allCommand(p), firstCommand(p), patchedCommand(p), nowCommand(p), lastAttemptCommand(p),
 	)
 	return cmd
 }
@@ -270,6 +270,21 @@ The time is that of the servers, which sleeps use too. It is printed in UTC, as 
 		Args:    cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return call(cmd, p, stepsocket.Request{Op: stepsocket.Now, Name: args[0]})
+		},
+	}
+}
+
+func lastAttemptCommand(p *cli.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "last-attempt",
+		Short: "Print whether the task gets no retry if the script fails now",
+		Long: `Print whether the task gets no retry if the script fails now.
+
+Unlike ROWLOCK_LAST_ATTEMPT, it knows whether a step has restarted the count. It records nothing.`,
+		Example: `  rowlock step last-attempt   # prints true or false`,
+		Args:    cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return call(cmd, p, stepsocket.Request{Op: stepsocket.LastAttempt})
 		},
 	}
 }

@@ -46,6 +46,8 @@ const (
 	First      Op = "first"
 	Patched    Op = "patched"
 	Now        Op = "now"
+
+	LastAttempt Op = "last-attempt"
 )
 
 // Request is one command.
