@@ -237,9 +237,11 @@ class Dispatcher:
         """Return the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order."""
         self._review_at = math.inf
         returned = False
-        for _ in range(len(self._queued)):
+        free_slots = self._executor.room()  # the first tasks are about to take them
+        for position in range(len(self._queued)):
             lease = self._queued.popleft()
-            if self._pace.patience(lease, time) <= 0 or (returned and lease.can_undo):
+            is_overdue = position >= free_slots and self._pace.patience(lease, time) <= 0
+            if is_overdue or (returned and lease.can_undo):
                 returned = True
                 self._pace.reset()
                 self._release(lease)

@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 from rowlock import Client, Worker, current_task, task
+from rowlock._dispatcher import Dispatcher
 from rowlock._pace import Pace
 from rowlock._session import Lease
 from tests.command import PACKAGE, CommandTest
@@ -82,6 +83,17 @@ class Rule(unittest.TestCase):
     def test_a_slow_handover_does_not_make_a_handler_slow(self) -> None:
         self.assertEqual(self.settled(0.03, 0.0001), 9)
         self.assertEqual(self.settled(0.03, 0.006), 0)
+
+
+class Overdue(unittest.TestCase):
+    def test_a_task_with_a_free_slot_is_not_returned(self) -> None:
+        for free_slots, returned in enumerate(([True, True], [False, True], [False, False])):
+            executor = mock.Mock(**{"slots.return_value": 2, "room.return_value": free_slots})
+            dispatcher = Dispatcher(mock.Mock(), mock.Mock(), mock.Mock(), executor, lambda: 0)
+            leases = [lease(feature_level=11), lease(feature_level=11)]
+            dispatcher.on_leases(mock.Mock(seen=0), leases)
+            dispatcher._return_overdue(2.0)
+            self.assertEqual([each.finished for each in leases], returned)
 
 
 class Returns(CommandTest):
