@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from rowlock import _kinds, failure_handlers
+from rowlock import _kinds
 from rowlock.errors import InvalidError
-from rowlock.failure_handlers import FailureFunction, for_failures_of
+from rowlock.failure_handlers import FailureFunction, for_failures_of, handler_named_by, named_by
 from rowlock.running import RunningTask
 from rowlock.tasks import Task
 
@@ -39,7 +39,7 @@ def select(*groups: Iterable[AnyTask]) -> Selection:
 
 def unlisted(tasks: Selection) -> list[AnyTask]:
     """Return the discovered handlers that a task names. One with a listed function's kind stays listed, for `by_kind` to refuse."""
-    named = tasks.discovered.intersection(map(named_by, tasks))
+    named = tasks.discovered.intersection(map(handler_named_by, tasks))
     listed = by_kind(t for t in tasks if t not in named)
     return [t for t in tasks if t in named and listed.keys().isdisjoint((t.kind, *t.aliases))]
 
@@ -56,15 +56,9 @@ def by_kind(tasks: Iterable[AnyTask]) -> dict[str, AnyTask]:
     return found
 
 
-def named_by(task: AnyTask) -> FailureFunction | None:
-    """Return the failure handler in a task's definition."""
-    handler = task.default_options.get("on_failure")
-    return handler if isinstance(handler, FailureFunction) else None
-
-
 def implied_by(listed: Mapping[str, AnyTask], discovered: Iterable[AnyTask]) -> dict[str, AnyTask]:
     """Return an implied handler for each kind and alias that is not listed. One with its own queue must be in `discovered`."""
-    named = failure_handlers.named_by(listed.values())
+    named = named_by(listed.values())
     handlers = [*named, *discovered]  # the last of a kind is the fallback in `choose`
     return {kind: handler for handler in handlers for kind in (handler.kind, *handler.aliases) if kind not in listed}
 
@@ -75,7 +69,7 @@ def choose(running: RunningTask, handlers: Mapping[str, AnyTask], implied: Colle
     failed = handlers.get(running.failure.kind) if running.failure else None
     if failed is None or not isinstance(handler, FailureFunction):
         return handler
-    own = named_by(failed)
+    own = handler_named_by(failed)
     if own and running.kind in (own.kind, *own.aliases) and handler in implied:
         handler = own
     return for_failures_of(failed, handler)

@@ -29,6 +29,7 @@ from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
 from rowlock._validation import check_id, validate
 from rowlock.client import Client
+from rowlock.failure_handlers import handler_named_by
 from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo
 from rowlock.running import Parent, RunningTask, now
@@ -55,7 +56,7 @@ def handler_of(kind: str) -> Task[..., Any, Any]:
 
 def _handler_for(running: RunningTask) -> Task[..., Any, Any]:
     """Choose as a worker would. A failure handler that no task names, such as a test's replacement, counts as listed."""
-    implied = [_handlers.named_by(t) for t in list(tasks.defined.values())] if running.failure else []
+    implied = [handler_named_by(t) for t in list(tasks.defined.values())] if running.failure else []
     return _handlers.choose(running, tasks.defined, implied) or handler_of(running.kind)
 
 

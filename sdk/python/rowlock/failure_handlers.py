@@ -91,10 +91,15 @@ def failure_handler(fn: Any = None, /, **settings: Any) -> Any:
     return make if fn is None else make(fn)
 
 
+def handler_named_by(task: Task[..., Any, Any]) -> FailureFunction | None:
+    """Return the failure handler in a task's definition."""
+    handler = task.default_options.get("on_failure")
+    return handler if isinstance(handler, FailureFunction) else None
+
+
 def named_by(tasks: Iterable[Task[..., Any, Any]]) -> list[FailureFunction]:
     """Return the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do."""
-    named = (t.default_options.get("on_failure") for t in tasks)
-    return [handler for handler in named if isinstance(handler, FailureFunction) and not handler.queue]
+    return [handler for handler in map(handler_named_by, tasks) if handler and not handler.queue]
 
 
 def for_failures_of(failed: Task[..., Any, Any], handler: FailureFunction) -> FailureFunction:
