@@ -47,6 +47,7 @@ def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
     """Add the outbox table to a SQLAlchemy `MetaData`, and return the `Table`. Alembic finds no difference from `schema(table)`.
 
     A name without a schema gets the metadata's schema. `enqueue` and the relay then need the table's `fullname`.
+    SQLite can create the table, but `enqueue` refuses that database.
     """
     import sqlalchemy as sa
     from sqlalchemy.dialects import postgresql
@@ -57,12 +58,12 @@ def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
         """Return the name that PostgreSQL chooses, which has at most 63 bytes. It is exempt from naming conventions."""
         return sa.schema.conv(name.encode()[: 63 - len(suffix)].decode(errors="ignore") + suffix)
 
-    return sa.Table(
+    declared = sa.Table(
         name,
         metadata,
-        sa.Column("id", postgresql.UUID(), server_default=sa.text("gen_random_uuid()")),
+        sa.Column("id", postgresql.UUID().with_variant(sa.Text(), "sqlite"), server_default=sa.text("gen_random_uuid()")),
         sa.Column("position", sa.BigInteger(), autoincrement=True),
-        sa.Column("task", postgresql.JSONB(), nullable=False),
+        sa.Column("task", postgresql.JSONB().with_variant(sa.JSON(), "sqlite"), nullable=False),
         sa.Column("sent_at", sa.DateTime(timezone=True)),
         sa.Column("error", sa.Text()),
         sa.Column("retry_at", sa.DateTime(timezone=True)),
@@ -72,6 +73,18 @@ def sqlalchemy_table(metadata: Any, table: str = TABLE) -> Any:
         sa.UniqueConstraint("position", name=constraint("_position_key")),
         schema=namespace or None,
     )
+    sa.event.listen(declared, "before_create", _before_create, propagate=True)
+    sa.event.listen(declared, "after_create", _after_create, propagate=True)
+    return declared
+
+
+def _before_create(table: Any, connection: Any, **_: Any) -> None:
+    """SQLite refuses a serial column in a composite key, and SQLAlchemy has no variants of a column."""
+    table.c.position.autoincrement = connection.dialect.name != "sqlite"
+
+
+def _after_create(table: Any, connection: Any, **_: Any) -> None:
+    table.c.position.autoincrement = True
 
 
 def enqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
@@ -85,15 +98,15 @@ def enqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
         context = contextvars.copy_context()
         connection.on_commit(lambda: context.run(default_client().enqueue_many, tasks))
     elif _is(connection, "orm", "Session", "scoped_session"):
-        connection.connection().execute(_clause(tasks, table))
+        _supported(connection.connection()).execute(_clause(tasks, table))
     elif _is(connection, "engine", "Connection"):
-        connection.execute(_clause(tasks, table))
+        _supported(connection).execute(_clause(tasks, table))
     elif _is(connection, "ext.asyncio", "AsyncSession", "async_scoped_session", "AsyncConnection"):
         raise TypeError(f"{type(connection).__name__} is asynchronous: use await outbox.aenqueue(…)")
     else:
         _refuse_engine(connection)
         query, argument = statement(tasks, table=table)
-        with connection.cursor() as cursor:
+        with _supported(connection).cursor() as cursor:
             cursor.execute(query, [argument])
 
 
@@ -103,9 +116,9 @@ async def aenqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None
     The caller commits.
     """
     if _is(connection, "ext.asyncio", "AsyncSession", "async_scoped_session"):
-        await (await connection.connection()).execute(_clause(tasks, table))
+        await _supported(await connection.connection()).execute(_clause(tasks, table))
     elif _is(connection, "ext.asyncio", "AsyncConnection"):
-        await connection.execute(_clause(tasks, table))
+        await _supported(connection).execute(_clause(tasks, table))
     elif _is(connection, "orm", "Session", "scoped_session") or _is(connection, "engine", "Connection"):
         raise TypeError(f"{type(connection).__name__} is synchronous: use outbox.enqueue(…)")
     else:
@@ -123,6 +136,16 @@ def _is(value: Any, module: str, *classes: str) -> bool:
 def _refuse_engine(value: Any) -> None:
     if _is(value, "engine", "Engine") or _is(value, "ext.asyncio", "AsyncEngine"):
         raise TypeError("an engine has no transaction: pass the session or connection that writes your rows")
+
+
+def _supported(connection: Any) -> Any:
+    """Return the connection, unless its database is SQLite. Others may be compatible with PostgreSQL under another name."""
+    of_django = getattr(connection, "vendor", None)
+    of_sqlalchemy = getattr(getattr(connection, "dialect", None), "name", None)
+    plain_class = getattr(sys.modules.get("sqlite3"), "Connection", ())
+    if "sqlite" in (of_django, of_sqlalchemy) or isinstance(connection, plain_class):
+        raise InvalidError("the outbox needs PostgreSQL, but this connection uses SQLite: enqueue the task after the commit")
+    return connection
 
 
 def _clause(tasks: Iterable[NewTask], table: str) -> Any:

@@ -131,6 +131,13 @@ class Django(Project):
         self.python("django", "migrate", "--database", "local")
         self.assertNotIn("class RowlockOutbox", self.python("django", "inspectdb", "--database", "local"))
 
+    def test_dumpdata_reads_the_table_only_where_it_exists(self):
+        self.db.execute(RELEASED_TABLE)
+        self.insert()
+        for flags in ((), ("--all",)):
+            self.assertIn("receipt", self.python("django", "dumpdata", "rowlock_outbox", *flags))
+            self.assertEqual("[]", self.python("django", "dumpdata", "rowlock_outbox", "--database", "local", *flags).strip())
+
     def test_tests_do_not_share_rows(self):
         self.write("shop/migrations/__init__.py", "")
         self.write("shop/migrations/0001_outbox.py", OWN_MIGRATION)

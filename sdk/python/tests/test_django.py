@@ -106,6 +106,9 @@ class Commands(unittest.TestCase):
             tenant.set("bob")
         self.assertEqual(tasks.assert_enqueued(confirm, times=1).labels, {"tenant": "ada"})
 
+    def test_the_outbox_refuses_sqlite(self):
+        self.assertRaisesRegex(rowlock.InvalidError, "needs PostgreSQL", rowlock.outbox.enqueue, connection, rowlock.NewTask("job"))
+
     def test_eager_mode_waits_for_the_commit(self):
         from shop.orders.tasks import confirm
 

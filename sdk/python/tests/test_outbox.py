@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import re
+import sqlite3
 import subprocess
 import unittest
 from datetime import datetime, timezone
@@ -155,6 +156,21 @@ class Outbox(unittest.TestCase):
             tx.close()
         self.assertRaisesRegex(TypeError, "no transaction", outbox.enqueue, engine, receipt.new(-3))
         self.assertEqual(self.orders(table=table), [0, 1, 2])
+
+    def test_sqlite_creates_the_table_and_refuses_tasks(self):
+        sqlite = sqlalchemy.create_engine("sqlite://")
+        postgres = sqlalchemy.create_engine(self.url())
+        table = outbox.sqlalchemy_table(sqlalchemy.MetaData(), "declared")
+        for engine in (sqlite, postgres):
+            self.addCleanup(engine.dispose)
+            table.metadata.create_all(engine)
+            with engine.begin() as tx:
+                tx.execute(table.delete())  # as the clean-up of a test does
+        for tx in (orm.Session(sqlite), sqlite.connect(), sqlite3.connect(":memory:")):
+            self.assertRaisesRegex(InvalidError, "needs PostgreSQL", outbox.enqueue, tx, receipt.new(1))
+            tx.close()
+        outbox.enqueue(self.connection, receipt.new(2), table="declared")
+        self.assertEqual(self.orders(table="declared"), [2])
 
     def test_async_sqlalchemy(self):
         async def place_orders():

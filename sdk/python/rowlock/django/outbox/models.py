@@ -1,8 +1,17 @@
 """The model through which Django knows the outbox table, and empties it between tests."""
 
-from django.db import models
+from typing import Any
+
+from django.db import connections, models
 
 from rowlock import outbox
+
+
+class _Rows(models.QuerySet):
+    def using(self, alias: str | None) -> Any:
+        """Select no rows in a database that has no table. `dumpdata` queries every model, whatever vendor it requires."""
+        rows = super().using(alias)
+        return rows if connections[rows.db].vendor == "postgresql" else rows.none()
 
 
 class Row(models.Model):
@@ -17,9 +26,12 @@ class Row(models.Model):
     retry_at = models.DateTimeField(null=True)
     tries = models.IntegerField(db_default=0)
 
+    objects = _Rows.as_manager()
+
     class Meta:
         """Databases other than PostgreSQL get no table."""
 
+        base_manager_name = "objects"  # for dumpdata --all
         db_table = outbox.TABLE
         default_permissions = ()
         required_db_vendor = "postgresql"

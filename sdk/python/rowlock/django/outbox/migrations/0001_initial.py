@@ -40,6 +40,11 @@ class Migration(migrations.Migration):
                 ("retry_at", models.DateTimeField(null=True)),
                 ("tries", models.IntegerField(db_default=0)),
             ],
-            options={"db_table": "rowlock_outbox", "default_permissions": (), "required_db_vendor": "postgresql"},
+            options={
+                "base_manager_name": "objects",
+                "db_table": "rowlock_outbox",
+                "default_permissions": (),
+                "required_db_vendor": "postgresql",
+            },
         ),
     )
