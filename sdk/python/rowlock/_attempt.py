@@ -7,7 +7,7 @@ import concurrent.futures
 import sys
 import threading
 import traceback
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from contextlib import ExitStack, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
@@ -147,9 +147,17 @@ class Attempt(Handler):
         return Outcome("released")
 
     def _run_on_new_loop(self, task: Task[..., Any, Any]) -> Outcome:
-        """Use a thread, because the caller may be blocking an event loop in this one."""
+        """Use a thread, because the caller may be blocking an event loop in this one. Django uses the caller's connections."""
+
+        def start() -> Coroutine[Any, Any, Outcome]:
+            _django.pass_orm_thread(self.context)
+            return self.run_async(task)
+
+        if _django.can_serve_orm():
+            return _django.serve_orm(start)
         ends = list[Outcome]()
-        thread = threading.Thread(target=lambda: ends.append(asyncio.run(self.run_async(task))))
+        coroutine = start()
+        thread = threading.Thread(target=lambda: ends.append(asyncio.run(coroutine)))
         thread.start()
         thread.join()
         return ends[0]

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from typing import Any
+from contextvars import Context
+from typing import Any, TypeVar
 
 from rowlock.running import RunningTask
+
+T = TypeVar("T")
 
 _is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\b", re.IGNORECASE).match
 _idle_caches: list[dict[str, Any]] = []  # the cache backends of finished tasks, by alias
@@ -40,11 +44,22 @@ def _keep_caches(backends: dict[str, Any]) -> None:
         _idle_caches.append(backends)
 
 
+def enable_health_checks() -> None:
+    """Make Django test a reused connection before a task's first query, or a database restart would fail one task per thread."""
+    from django.db import connections
+
+    for database in connections.settings.values():
+        database["CONN_HEALTH_CHECKS"] = True
+    for connection in connections.all(initialized_only=True):
+        connection.health_check_enabled = True  # Django reads the setting only when it connects
+
+
 @contextmanager
 def connections(_: RunningTask) -> Iterator[None]:
     """Close this thread's connections if they are broken or older than CONN_MAX_AGE, before and after a sync handler."""
     from django.db import close_old_connections, reset_queries
 
+    enable_health_checks()
     reset_queries()
     close_old_connections()
     backends = _lend_caches()
@@ -61,6 +76,7 @@ async def async_connections(_: RunningTask) -> AsyncIterator[None]:
     from asgiref.sync import ThreadSensitiveContext, sync_to_async
     from django.db import connections
 
+    enable_health_checks()
     async with ThreadSensitiveContext():  # type: ignore[no-untyped-call,unused-ignore]
         backends = _lend_caches()
         try:
@@ -68,6 +84,30 @@ async def async_connections(_: RunningTask) -> AsyncIterator[None]:
         finally:
             _keep_caches(backends)
             await sync_to_async(connections.close_all)()
+
+
+def can_serve_orm() -> bool:
+    """Report whether this thread can call `serve_orm`. Django refuses queries in the thread of an event loop."""
+    return in_use() and asyncio._get_running_loop() is None
+
+
+def serve_orm(start: Callable[[], Awaitable[T]]) -> T:
+    """Await `start()` on a new event loop. Its ORM calls run in this thread, and so in this thread's transaction."""
+    from asgiref.sync import async_to_sync
+
+    async def run() -> T:
+        return await start()
+
+    return async_to_sync(run, force_new_loop=True)()
+
+
+def pass_orm_thread(context: Context) -> None:
+    """Send the async ORM calls of another context to the thread that serves those of this one, if there is any."""
+    if in_use():
+        from asgiref.sync import AsyncToSync
+
+        executor = getattr(AsyncToSync.executors, "current", None)
+        context.run(setattr, AsyncToSync.executors, "current", executor)
 
 
 def in_own_thread(function: Callable[[], Any]) -> Any:

@@ -143,6 +143,8 @@ class Runner:
         self.lend_thread = self._threads.lend_thread
 
     def __enter__(self) -> Runner:
+        if _django.in_use():
+            _django.enable_health_checks()  # before a hook opens a connection pool, which reads the setting once
         try:
             for hook in self._app.on_start:
                 self._call_hook(hook, None)

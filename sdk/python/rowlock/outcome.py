@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Literal, TypeVar
 
-from rowlock import _fork, _text, _trace
+from rowlock import _django, _fork, _text, _trace
 from rowlock._control import control, postpone_for_argument
 from rowlock._hooks import Middleware as Middleware
 from rowlock._interrupt import Interrupted
@@ -83,7 +83,7 @@ def run(
     Async middleware runs on `loop`. So does an awaitable that the handler returns, as an async function behind a plain decorator
     does, inside `around_await`.
     """
-    token, loop = current.set(running), loop or _shared_loop.get()
+    token = current.set(running)
     control(running).branches = started = branches.Branches()
     observed = _trace.begin(running)
     try:
@@ -91,13 +91,15 @@ def run(
         with ExitStack() as stack:
             for make in middleware:
                 manager = make(running)
-                stack.enter_context(manager if isinstance(manager, AbstractContextManager) else _OnLoop(manager, loop))
+                if not isinstance(manager, AbstractContextManager):
+                    manager = _OnLoop(manager, loop or _shared_loop.get())
+                stack.enter_context(manager)
             bound = _bind(task, running)
             try:
                 with started:
                     value = task.fn(*bound.args, **bound.kwargs)
                     if value is not None and inspect.isawaitable(value):
-                        value, error = loop.submit(_await_result(value, running, around_await)).result()
+                        value, error = _run_on(loop, _await_result(value, running, around_await))
                         if error is not None:
                             raise error
             except BaseException as e:
@@ -175,6 +177,16 @@ async def _enter(stack: AsyncExitStack, middleware: Sequence[Middleware], runnin
             await stack.enter_async_context(manager)
         else:
             stack.enter_context(manager)
+
+
+def _run_on(loop: AsyncThread | None, coroutine: Coroutine[Any, Any, T]) -> T:
+    """Wait for a coroutine. Without a loop there is no worker, so Django uses the caller's connections."""
+    if loop is not None:
+        return loop.submit(coroutine).result()
+    shared = _shared_loop.get()
+    if _django.can_serve_orm():
+        return _django.serve_orm(lambda: asyncio.wrap_future(shared.submit(coroutine)))
+    return shared.submit(coroutine).result()
 
 
 async def _await_result(

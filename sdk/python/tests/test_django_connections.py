@@ -1,0 +1,90 @@
+"""The database connections of Django tasks, in tests and in a worker, with real PostgreSQL."""
+
+import os
+import unittest
+from unittest import mock
+
+import django
+from asgiref.sync import sync_to_async
+from django import conf, test
+from django.db import connection
+
+from rowlock import Worker, steps, task, testing
+from rowlock.testserver import Server
+from tests.postgres import Postgres
+from tests.server import BINARY
+
+
+def setUpModule():
+    global database
+    database = Postgres()
+    unittest.addModuleCleanup(database.remove)
+    default = {"ENGINE": "django.db.backends.postgresql", "HOST": database.dir, "USER": "app", "NAME": "postgres"}
+    conf.settings.configure(DATABASES={"default": default | {"CONN_MAX_AGE": 600}}, INSTALLED_APPS=["rowlock.django"])
+    django.setup()
+
+
+@task(max_attempts=1)
+def transaction_id() -> int:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT txid_current()")
+        return cursor.fetchone()[0]
+
+
+@task
+async def plain() -> int:
+    return await sync_to_async(transaction_id.fn)()
+
+
+@task
+async def durable() -> int:
+    await steps.asleep("nap", 0.01)
+    return await steps.arun("query", plain.fn)
+
+
+@task
+def decorated():
+    return durable.fn()
+
+
+@task
+async def nested() -> int:
+    return await plain.enqueue().aresult()
+
+
+@task
+async def blocking() -> int:
+    return plain.enqueue().result()
+
+
+class AsyncTasksUseTheTransactionOfTheTest(test.TestCase):
+    def setUp(self):
+        self.own = transaction_id()
+
+    def test_in_memory(self):
+        for handler in (plain, durable, decorated, nested, blocking):
+            with self.subTest(handler.kind), testing.memory():
+                self.assertEqual(handler.enqueue().result(), self.own)
+
+    def test_one_attempt(self):
+        self.assertEqual(int(testing.run(plain.new()).result), self.own)
+
+    @test.override_settings(ROWLOCK_EAGER=True)
+    def test_eager_mode(self):
+        self.assertEqual(plain.enqueue().result(), self.own)
+
+    async def test_in_an_async_test(self):
+        with testing.memory():
+            self.assertEqual(await plain.enqueue().aresult(), self.own)
+            self.assertEqual(await sync_to_async(plain.enqueue().result)(), self.own)
+            self.assertEqual(plain.enqueue().result(), self.own)
+
+
+class Restart(unittest.TestCase):
+    def test_no_task_fails_after_the_database_is_back(self):
+        self.addCleanup(connection.close)
+        with mock.patch.dict(os.environ, ROWLOCK_BINARY=str(BINARY)), Server() as server:
+            server.work(Worker([transaction_id], concurrency=1))
+            before = transaction_id.enqueue().result(60)
+            database.run("pg_ctl", "-w", "-l", "log", "restart")
+            self.assertGreater(transaction_id.enqueue().result(60), before)
