@@ -1,23 +1,30 @@
 """The default client of test blocks: `testserver.Server` and `testing.memory`.
 
-A module may keep the result of `default_client()` for all later tests. So a block redirects that object instead of replacing it.
+A module may keep the result of `default_client()` for all later tests. So a block redirects that object instead of replacing it:
+it calls `Client.__init__` again, and restores the attributes at its end.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from typing import Any
 
 from rowlock.client import Client, use_client
 from rowlock.errors import RowlockError
 
-_lasting = Client.__new__(Client)  # the default client of every block that finds none; it has no attributes until then
-_blocks: list[None] = []  # one element for each open block
+_fallback = Client.__new__(Client)  # the default client of every block that finds none; that block configures it
+_open_blocks = 0
 
 
 def in_block() -> bool:
     """Report whether a block has already redirected the clients."""
-    return bool(_blocks)
+    return _open_blocks > 0
+
+
+def is_configured(client: Client) -> bool:
+    """Report whether `Client.__init__` has run on a client."""
+    return bool(vars(client))
 
 
 @contextmanager
@@ -26,18 +33,59 @@ def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
 
     The caller closes `usual_environment` once it has restored the clients and the environment variables.
     """
-    before = use_client(None)
-    _blocks.append(None)
+    global _open_blocks
+    installed = use_client(None)
+    if isinstance(installed, Client):
+        default = installed
+    else:
+        default = _fallback
+        vars(default).clear()
+        usual_environment.callback(_follow_environment, default)
+
+    clients = [default]
+    if default is not _fallback and is_configured(_fallback):  # a module may have kept it from an earlier block
+        clients.append(_fallback)
+
+    use_client(default)
+    _open_blocks += 1
     try:
-        default = before if isinstance(before, Client) else _lasting
-        if default is not before:
-            vars(default).clear()  # an earlier test may have replaced methods
-            usual_environment.callback(_follow_environment, default)
-        use_client(default)
-        yield [default, _lasting] if default is not _lasting and vars(_lasting) else [default]
+        yield clients
     finally:
-        _blocks.pop()
-        use_client(before)
+        _open_blocks -= 1
+        use_client(installed)
+
+
+@contextmanager
+def restoring(client: Client) -> Iterator[None]:
+    """At the end, restore a client's settings, and remove the patches that its methods have got since the start."""
+    before = dict(vars(client))
+    try:
+        yield
+    finally:
+        attributes = vars(client)
+        for name in _patches(client).keys() - before.keys():
+            del attributes[name]
+        for name in attributes.keys() & before.keys():  # an earlier patch that was undone stays undone
+            attributes[name] = before[name]
+
+
+@contextmanager
+def sharing(own: Client, default: Client) -> Iterator[None]:
+    """Give `own` the attributes of `default`, so that a codec or a mock on either applies to both.
+
+    At the end, `own` returns to its own caller. It keeps the codec and the mocks, with which the test may still inspect it.
+    """
+    before = vars(own)
+    own.__dict__ = vars(default)
+    try:
+        yield
+    finally:
+        own.__dict__ = before | _patches(own) | {"codec": own.codec}
+
+
+def _patches(client: Client) -> dict[str, Any]:
+    """Return the attributes that hide a method of the client's class."""
+    return {name: value for name, value in vars(client).items() if callable(getattr(type(client), name, None))}
 
 
 def _follow_environment(client: Client) -> None:

@@ -19,6 +19,7 @@ from urllib.parse import quote
 from rowlock import _api, _config, _fork, _hooks, _http, _plan, _switches, _threads, _values, errors, records
 from rowlock._changes import Changes
 from rowlock._options import delay_seconds
+from rowlock._patchable import Patchable
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer, derived
 from rowlock._stream_reader import StreamReader
@@ -26,7 +27,7 @@ from rowlock.batches import Batches
 from rowlock.errors import Duration
 from rowlock.keyring import Codec, Keyring
 from rowlock.operations import Operations
-from rowlock.options import NewTask, TaskOptions, report_ignored, timestamp
+from rowlock.options import NewTask, OptionChanges, TaskOptions, report_ignored, timestamp, without_none
 from rowlock.queues import Queues
 from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, StreamEvent, TaskChange, TaskInfo, WorkerInfo
 from rowlock.schedules import Schedules
@@ -108,7 +109,7 @@ class Receipt(Generic[R]):
             raise errors.ConflictError(text, status="ALREADY_EXISTS", existing_id=task.id)
 
 
-class Client:
+class Client(Patchable):
     """A connection to a cluster. One per process is enough: threads and event loops can share it.
 
     Missing arguments come from the environment variables of the command line: `ROWLOCK_ADDR`, `ROWLOCK_TOKEN`,
@@ -200,7 +201,7 @@ class Client:
     # Enqueueing
 
     def enqueue(
-        self, task: str | NewTask, payload: Any = None, *, request_id: str | None = None, **options: Unpack[TaskOptions]
+        self, task: str | NewTask, payload: Any = None, *, request_id: str | None = None, **options: Unpack[OptionChanges]
     ) -> Receipt[Any]:
         """Enqueue a task by its kind and payload. When the call returns, the task is on the disks of a quorum of servers.
 
@@ -209,7 +210,7 @@ class Client:
         return _plan.run(self._caller, self._enqueue(task, payload, request_id, options))
 
     async def aenqueue(
-        self, task: str | NewTask, payload: Any = None, *, request_id: str | None = None, **options: Unpack[TaskOptions]
+        self, task: str | NewTask, payload: Any = None, *, request_id: str | None = None, **options: Unpack[OptionChanges]
     ) -> Receipt[Any]:
         """Like `enqueue`, for asyncio. If the call is cancelled, the task may still be enqueued."""
         return await self._arun(self._enqueue(task, payload, request_id, options))
@@ -226,9 +227,9 @@ class Client:
         """Like `enqueue_many`, for asyncio."""
         return await self._arun(self._enqueue_many(tasks, request_id))
 
-    def _enqueue(self, task: str | NewTask, payload: Any, request_id: str | None, options: TaskOptions) -> Plan[Receipt[Any]]:
+    def _enqueue(self, task: str | NewTask, payload: Any, request_id: str | None, options: OptionChanges) -> Plan[Receipt[Any]]:
         if isinstance(task, str):
-            new = NewTask(task, payload, options, request_id=request_id)
+            new = NewTask(task, payload, cast("TaskOptions", options), request_id=request_id)
         else:
             new = task.with_options(options)
             if request_id:
@@ -331,6 +332,23 @@ class Client:
         }  # fmt: skip
         for message in self.pages("/v1/tasks", "tasks", query):
             yield self._task(message)
+
+    def page(
+        self, *, cursor: str | None = None, page_size: int | None = None,
+        queue: str = "", kind: str = "", states: State | Sequence[State] = (), where: str = "",
+        batch_id: str = "", worker_id: str = "", newest_first: bool = False, waiting_for: str = "",
+    ) -> records.TaskPage:  # fmt: skip
+        """Return one page of `list`. For the next, pass its `next_cursor` as `cursor`, with the same criteria.
+
+        `page_size` is 1 to 1,000, and defaults to 100.
+        """
+        query = {
+            "queue": queue, "kind": kind, "states": _list(states), "where": where, "batch_id": batch_id, "worker_id": worker_id,
+            "newest_first": newest_first, "waiting_for": waiting_for, "cursor": cursor, "limit": page_size,
+        }  # fmt: skip
+        response = self.call("GET", "/v1/tasks", query=query)
+        tasks = [self._task(message) for message in response.get("tasks", ())]
+        return records.TaskPage(tasks, response.get("next_cursor", ""))
 
     def pages(self, path: str, name: str, query: _http.Query | None = None) -> Iterator[dict[str, Any]]:
         """Iterate over the items of a paginated API list."""
@@ -577,6 +595,34 @@ class Client:
         """Take running tasks from their workers and put them back; no attempt is used up."""
         return self._change("reset", ids=_list(ids))
 
+    def edit(
+        self, task_id: str, *, payload: Any = None, queue: str | None = None,
+        priority: int | None = None, timeout: Duration | None = None,
+    ) -> None:  # fmt: skip
+        """Change a waiting task or a dead letter, which keeps its state and its run time. Other tasks raise `StateError`.
+
+        `payload` is a value to encode as JSON, raw bytes, or the arguments in `send_mail.new(…)`, without its options.
+        None leaves a field unchanged. A `timeout` of 0 selects the queue's default.
+        """
+        _part(task_id)  # validates it
+        correction: dict[str, Any] = {"id": task_id, "queue": queue, "priority": priority}
+        if timeout is not None:
+            correction["timeout_seconds"] = errors.seconds(timeout)
+        if payload is not None:
+            correction["payload"] = self._seal_payload(task_id, payload)
+        self._change("edit", corrections=[without_none(correction)])
+
+    def _seal_payload(self, task_id: str, payload: Any) -> str:
+        """Encode a new payload for a stored task. It reads the task, because the codec binds a payload to its kind."""
+        response = self.call("GET", f"/v1/tasks/{_part(task_id)}", query={"omit_payload": True})
+        task = records.read(TaskInfo, response["task"])
+        kind = (task.failure or task).kind
+        if isinstance(payload, NewTask):
+            if payload.kind != kind:
+                raise errors.InvalidError(f"task {task_id} takes a payload of kind {kind!r}, not {payload.kind!r}")
+            payload = payload.data()
+        return self._seal(f"payload:{kind}", payload, f"edit task {task_id}")
+
     def reschedule(
         self, task_id: str | None = None, *, delay: Duration | None = None, run_at: datetime | str | None = None,
         priority: int | None = None, queue: str = "default", unique: str | None = None,
@@ -660,7 +706,7 @@ class Client:
         return {**target, "name": name, "payload": text, "request_id": request_id or uuid.uuid4().hex}
 
     def _seal(self, subject: str, value: Any, action: str) -> str:
-        """Return a value for a task's journal, in the format of the API."""
+        """Return a value that the codec has encoded, in the format of the API."""
         try:
             data = b"" if value is None else bytes(value) if isinstance(value, (bytes, bytearray)) else _values.dumps(value)
         except (TypeError, ValueError) as e:

@@ -110,6 +110,40 @@ class TaskOptions(TypedDict, total=False):
     """The W3C traceparent to continue. Defaults to OpenTelemetry's current span."""
 
 
+class OptionChanges(TypedDict, total=False):
+    """`TaskOptions` as arguments, where None unsets an option. Code that reads the options of a task keeps the narrower types."""
+
+    queue: str | None
+    priority: int | None
+    delay: Duration | None
+    run_at: datetime | str | None
+    max_attempts: int | None
+    max_worker_deaths: int | None
+    timeout: Duration | None
+    ttl: Duration | None
+    unique: str | None
+    unique_mode: Literal["reject", "return", "replace", "debounce"] | None
+    unique_for: Duration | None
+    debounce_limit: Duration | None
+    fair_key: str | None
+    singleton: str | None
+    ordered: str | None
+    sticky: str | None
+    require: Mapping[str, str] | None
+    labels: Mapping[str, str] | None
+    backoff: BackoffPolicy | Sequence[Duration] | None
+    on_failure: NamesFailureHandler | str | None
+    depends_on: str | Sequence[str] | None
+    depends_on_failure: str | Sequence[str] | None
+    depends_on_end: str | Sequence[str] | None
+    cancel_on_parent_failure: bool | None
+    after: str | Sequence[str] | None
+    after_failure: str | Sequence[str] | None
+    after_end: str | Sequence[str] | None
+    in_batch: str | BatchInfo | None
+    trace_context: str | None
+
+
 def without_none(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options that are set."""
     return {name: value for name, value in options.items() if value is not None}
@@ -258,7 +292,7 @@ class NewTask:
         """Return the encoded payload, before encryption."""
         return self._data
 
-    def with_options(self, options: TaskOptions) -> NewTask:
+    def with_options(self, options: OptionChanges | TaskOptions) -> NewTask:
         """Return a copy with some options changed."""
         if not options:
             return self

@@ -290,6 +290,15 @@ class Event:
 
 
 @dataclass(frozen=True)
+class TaskPage:
+    """One page of a list of tasks."""
+
+    tasks: list[TaskInfo]
+    next_cursor: str
+    """Empty on the last page. A short or empty page need not be the last."""
+
+
+@dataclass(frozen=True)
 class TaskChange:
     """The outcome for one task of a bulk request."""
 

@@ -31,35 +31,35 @@ log = logging.getLogger("rowlock.schedules")
 class ScheduleOptions(TypedDict, total=False):
     """The options of a schedule. The names match the Go package `client`. None unsets an option."""
 
-    in_zone: str | ZoneInfo
+    in_zone: str | ZoneInfo | None
     """The time zone of the expression, such as Europe/Berlin. Defaults to UTC."""
-    also_at: str | Sequence[str]
+    also_at: str | Sequence[str] | None
     """Additional expressions."""
-    in_dialect: Literal["quartz", "spring", "eventbridge", "jenkins", "crontab", "kubernetes"]
+    in_dialect: Literal["quartz", "spring", "eventbridge", "jenkins", "crontab", "kubernetes"] | None
     """Read the expressions in the syntax of another scheduler. The server stores their translation."""
-    except_on: str | Sequence[str | date]
+    except_on: str | Sequence[str | date] | None
     """Local dates without ticks: `"2030-12-25"`, `"*-12-25"` for every year, or a range such as `"*-12-24..*-01-01"`."""
-    with_jitter: Duration
+    with_jitter: Duration | None
     """Delay each tick by a random time up to this duration."""
-    starting_at: datetime
-    ending_at: datetime
-    on_misfire: Literal["fire_once", "skip", "catch_up"]
+    starting_at: datetime | None
+    ending_at: datetime | None
+    on_misfire: Literal["fire_once", "skip", "catch_up"] | None
     """How to handle missed ticks."""
-    catch_up: int
+    catch_up: int | None
     """The maximum number of missed ticks to fire with `on_misfire="catch_up"`."""
-    misfire_grace: Duration
+    misfire_grace: Duration | None
     """How late a tick may be before it counts as missed."""
-    on_overlap: Literal["skip", "allow", "queue_one", "replace_waiting", "terminate", "cancel"]
+    on_overlap: Literal["skip", "allow", "queue_one", "replace_waiting", "terminate", "cancel"] | None
     """What a tick does while a task of an earlier tick is unfinished."""
-    keep_ticks: int
+    keep_ticks: int | None
     """How many ticks the history keeps."""
-    end_after_runs: int
-    end_after_failures: int
+    end_after_runs: int | None
+    end_after_failures: int | None
     """End the schedule after this many consecutive dead letters."""
-    succeed_within: Duration
+    succeed_within: Duration | None
     """Report the schedule as overdue if no run has succeeded this long after a tick. It does not stop a run."""
-    start_paused: bool
-    preview_only: bool
+    start_paused: bool | None
+    preview_only: bool | None
     """Validate the schedule and return its next times without storing it."""
 
 
@@ -84,7 +84,8 @@ class Triggered:
 
 def _expression(first: str, options: ScheduleOptions) -> str:
     """Combine the expressions, the dialect and the excluded dates into the API's lines."""
-    also, dates = options.get("also_at", ()), options.get("except_on", ())
+    also = options.get("also_at") or ()
+    dates = options.get("except_on")
     lines = "\n".join([first, *([also] if isinstance(also, str) else also)]).split("\n")
     if dialect := options.get("in_dialect"):
         lines = [line if line.split()[0] == "except" else f"{dialect}: {line}" for line in lines if line.strip()]

@@ -12,7 +12,7 @@ from rowlock import _kinds, _options, _switches, _trace
 from rowlock._values.signature import Signature
 from rowlock.client import Client, Receipt, default_client
 from rowlock.errors import InvalidError
-from rowlock.options import NewTask, TaskOptions, merge
+from rowlock.options import NewTask, OptionChanges, TaskOptions, merge
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -80,7 +80,7 @@ class Task(Generic[P, C, R]):
         """Run the function in the current process."""
         return self.fn(*args, **kwargs)
 
-    def options(self, *, request_id: str | None = _UNCHANGED, **options: Unpack[TaskOptions]) -> Task[P, C, R]:
+    def options(self, *, request_id: str | None = _UNCHANGED, **options: Unpack[OptionChanges]) -> Task[P, C, R]:
         """Return a copy with different options: `send_mail.options(delay=60).enqueue(to="ada@example.com")`.
 
         `request_id` is an idempotency key: another enqueue with the same ID within 24 hours returns the first receipt.
@@ -163,12 +163,12 @@ def task(fn: Callable[P, R], /) -> Task[P, R, R]: ...
 @overload
 def task(
     *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[OptionChanges],
 ) -> _Decorator: ...  # fmt: skip
 @overload
 def task(
     *, supplied: str | Sequence[str], kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[OptionChanges],
 ) -> _SupplyingDecorator: ...  # fmt: skip
 
 

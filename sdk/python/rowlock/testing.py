@@ -107,22 +107,13 @@ def memory(*, allow_failures: bool = False, step_as_run: bool = False, middlewar
 
 def _redirect(m: Memory, undo: ExitStack) -> None:
     """Make the clients that outlive the block use `m` until `undo` closes. `m.client` and the receipts stay in memory afterward."""
-    own = m.client
-    clients = undo.enter_context(_test_client.block(undo.enter_context(ExitStack())))
+    usual_environment = undo.enter_context(ExitStack())
+    clients = undo.enter_context(_test_client.block(usual_environment))
     for client in clients:
-        undo.callback(vars(client).update, dict(vars(client)))
+        undo.enter_context(_test_client.restoring(client))
         Client.__init__(client, caller=m)
-        client._origin = own  # noqa: SLF001
-    default, attributes, names = clients[0], vars(own), set(vars(clients[0]))
-    own.__dict__ = vars(default)  # a codec or a mock that the test sets on one client also applies to the other
-
-    @undo.callback
-    def detach() -> None:
-        own.__dict__ = attributes | {"codec": default.codec}
-        for name in (vars(default).keys() - names) & set(dir(Client)):  # methods that the test has replaced
-            setattr(own, name, getattr(default, name))
-            delattr(default, name)
-            setattr(default, name, getattr(default, name))  # a patch that is stopped later expects the attribute
+        client._origin = m.client  # noqa: SLF001
+    undo.enter_context(_test_client.sharing(m.client, default=clients[0]))
 
 
 class Memory(Cluster):

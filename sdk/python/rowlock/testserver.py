@@ -75,7 +75,7 @@ class Server:
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
             self._remember_new_clients()
             self.client, *kept = self._undo.enter_context(_test_client.block(in_usual_environment))
-            if not vars(self.client):  # there was no default client
+            if not _test_client.is_configured(self.client):  # there was no default client
                 Client.__init__(self.client)  # this test may have other payload keys
                 # A late clean-up through this server must not reach the application's usual servers.
                 self._undo.callback(setattr, self, "client", self._undo.enter_context(Client()))
@@ -96,7 +96,7 @@ class Server:
         """Make an existing client use this server until the block ends. It keeps its codec."""
         if client not in self._connected:
             self._connected.append(client)
-            self._undo.callback(vars(client).update, dict(vars(client)))
+            self._undo.enter_context(_test_client.restoring(client))
             Client.__init__(client, self.url, codec=client.codec, retry_for=client.retry_for, eager=False)
             self._undo.callback(client.close)
 

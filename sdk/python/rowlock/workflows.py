@@ -13,7 +13,7 @@ from rowlock._api import Resource
 from rowlock._producer import derived
 from rowlock.batches import Batches, NewBatch
 from rowlock.keyring import Codec
-from rowlock.options import NewTask, TaskOptions, group_request_id
+from rowlock.options import NewTask, OptionChanges, group_request_id
 from rowlock.records import TaskInfo, WorkflowInfo
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class Graph:
     on_failure: NewTask | None = None
     """Enqueued once, when any task of the graph becomes a dead letter. It is the `on_death` callback of a batch of all tasks."""
 
-    def add(self, ref: str, task: NewTask, **options: Unpack[TaskOptions]) -> Graph:
+    def add(self, ref: str, task: NewTask, **options: Unpack[OptionChanges]) -> Graph:
         """Add a task under a name that is unique in the graph. Returns the graph."""
         if ref in self.tasks:
             raise ValueError(f"the graph already has a task named {ref!r}")

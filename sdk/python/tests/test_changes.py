@@ -1,11 +1,21 @@
-"""Lists of IDs of any length, and negative delays."""
+"""Lists of IDs of any length, negative delays, pages and edits."""
 
 import asyncio
 from datetime import timedelta
+from unittest import mock
 
 import rowlock
 from rowlock import Client, NewTask
 from tests.command import CommandTest
+
+
+class BoundToSubject:
+    def encode(self, subject, data):
+        return subject.encode() + data
+
+    def decode(self, subject, data):
+        assert data.startswith(subject.encode())
+        return data.removeprefix(subject.encode())
 
 
 class Changes(CommandTest):
@@ -52,3 +62,30 @@ class Changes(CommandTest):
                 client.reschedule(later, delay=delay)
                 self.assertEqual([client.get(now).state, client.get(later).state], ["pending"] * 2)
             self.assertRaises(rowlock.InvalidError, client.enqueue, "job", timeout=-1)
+
+    def test_a_page_continues_at_its_cursor(self):
+        ids = self.scheduled(3)
+        first = self.client.page(queue=self.queue, page_size=2)
+        last = self.client.page(queue=self.queue, page_size=2, cursor=first.next_cursor)
+        self.assertEqual([[t.id for t in page.tasks] for page in (first, last)], [ids[:2], ids[2:]])
+        self.assertEqual(last.next_cursor, "")
+        self.assertEqual(self.client.page(queue=self.queue, page_size=1, newest_first=True).tasks[0].id, ids[2])
+        self.assertRaises(rowlock.InvalidError, self.client.page, cursor="nonsense")
+
+    def test_an_edit_keeps_the_run_time_and_the_other_fields(self):
+        task_id = self.client.enqueue("job", [1], queue=self.queue, delay="1d").id
+        run_at = self.client.get(task_id).run_at
+        self.client.edit(task_id, queue="edited", priority=0, timeout="90s")
+        got = self.client.get(task_id)
+        self.assertEqual((got.queue, got.priority, got.timeout_seconds), ("edited", 0, 90))
+        self.assertEqual((got.state, got.run_at, got.payload), ("scheduled", run_at, b"[1]"))
+        self.client.cancel(task_id)
+        self.assertRaises(rowlock.StateError, self.client.edit, task_id, priority=1)
+
+    def test_an_edit_encodes_the_payload_for_its_kind(self):
+        [task_id] = self.scheduled(1)
+        with mock.patch.object(self.client, "codec", BoundToSubject()):
+            for payload, stored in (({"a": 1}, b'{"a":1}'), (0, b"0"), (NewTask("job", [2]), b"[2]"), (b"", b"")):
+                self.client.edit(task_id, payload=payload)
+                self.assertEqual(self.client.page(queue=self.queue).tasks[0].payload, stored)
+        self.assertRaisesRegex(rowlock.InvalidError, "not 'other'", self.client.edit, task_id, payload=NewTask("other"))

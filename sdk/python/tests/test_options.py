@@ -7,6 +7,7 @@ import logging
 import os
 import pickle
 import random
+import typing
 import unittest
 from base64 import b64decode
 from datetime import datetime, timedelta, timezone
@@ -116,6 +117,10 @@ def spellings(client, defined, last):
 class Spellings(unittest.TestCase):
     def test_the_table_has_every_option(self):
         self.assertEqual(OPTIONS.keys(), TaskOptions.__annotations__.keys())
+
+    def test_every_option_may_be_none_as_an_argument(self):
+        optional = {name: hint | None for name, hint in typing.get_type_hints(TaskOptions).items()}
+        self.assertEqual(typing.get_type_hints(rowlock.options.OptionChanges), optional)
 
     def test_all_spellings_send_the_same_task(self):
         client = Client(caller=Recorder())

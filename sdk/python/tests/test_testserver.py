@@ -88,6 +88,42 @@ def test_another_client_is_not_redirected(rowlock_tasks):
     rowlock.Client().enqueue("own")
 """
 
+PATCHING = """
+from unittest import mock
+import pytest, rowlock
+
+rowlock.use_client(rowlock.Client(retry_for=0))
+
+@pytest.fixture(autouse=True)
+def a_later_mock_applies():
+    yield
+    with mock.patch("rowlock.Client.enqueue") as enqueue:
+        assert rowlock.default_client().enqueue is enqueue
+
+@pytest.fixture
+def by_monkeypatch(monkeypatch):
+    return monkeypatch.setattr
+
+@pytest.fixture
+def by_mock():
+    yield lambda *arguments: mock.patch.object(*arguments).start()
+    mock.patch.stopall()
+
+@pytest.fixture
+def by_assignment():
+    return setattr
+
+@pytest.mark.parametrize("how", ["by_monkeypatch", "by_mock", "by_assignment"])
+@pytest.mark.parametrize("undone_late", [False, True])
+@pytest.mark.parametrize("fixture, own", [("rowlock_tasks", True), ("rowlock_tasks", False), ("rowlock_server", True)])
+def test_patch(request, how, undone_late, fixture, own):
+    if undone_late:
+        request.getfixturevalue(how)
+    block = request.getfixturevalue(fixture)
+    request.getfixturevalue(how)(block.client if own else rowlock.default_client(), "enqueue", mock.sentinel.patch)
+    assert rowlock.default_client().enqueue is block.client.enqueue is mock.sentinel.patch
+"""
+
 
 def listens(url):
     with socket.socket() as s:
@@ -267,6 +303,21 @@ class TestServer(unittest.TestCase):
             self.assertEqual(rowlock.default_client().get("id"), "mocked")
         self.assertNotIsInstance(rowlock.default_client().get, mock.Mock)
         patch.stop()
+
+    def test_no_patch_outlives_its_test(self):
+        (self.dir / "test_patches.py").write_text(PATCHING)
+        self.assertIn("= 18 passed in", self.pytest())
+
+    def test_a_patch_from_before_the_block_lasts_until_it_is_stopped(self):
+        client = rowlock.default_client()
+        patch = mock.patch.object(client, "get")
+        mocked = patch.start()
+        with memory():
+            client.get = mock.Mock()
+        self.assertIs(client.get, mocked)
+        with memory():
+            patch.stop()
+        self.assertIsNot(client.get, mocked)
 
     def test_a_late_clean_up_does_not_reach_the_usual_servers(self):
         with Server() as server:

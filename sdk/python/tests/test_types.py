@@ -27,6 +27,7 @@ if TYPE_CHECKING:
         assert_type(greet("Ada"), str)
         assert_type(greet.enqueue("Ada", loud=True).result(), str)
         assert_type(greet.options(delay=3).enqueue(name="Ada").result(), str)
+        assert_type(add.options(timeout=None).enqueue(1).result(), int)
         assert_type(await add(1, 2), int)
         assert_type(add.receipt("id").result(), int)
         assert_type(add.enqueue(1).result(), int)

@@ -1,4 +1,4 @@
-"""Checks the manual's example of `supplied` with mypy and pyright."""
+"""Checks the manual's example of `supplied`, and options that are None, with mypy and pyright."""
 
 import re
 import subprocess
@@ -13,7 +13,7 @@ PROGRAM = """
 from collections.abc import Callable
 from typing import assert_type
 
-from rowlock import task
+from rowlock import Client, TaskOptions, schedule, task
 
 class Session: ...
 
@@ -34,6 +34,12 @@ def double(n: int) -> int:
 assert_type(count.options(delay=1).enqueue("users").result(), int)
 assert_type(count.receipt("id").result(), int)
 double.enqueue()  # type: ignore[call-arg]
+
+shared = TaskOptions(priority=9)
+new = double.options(**shared).options(timeout=None).new(1).with_options(shared)
+assert_type(new.options.get("queue", "default"), str)
+Client().enqueue(new, unique=None)
+schedule("nightly", "@daily", new, ending_at=None)
 """
 
 
