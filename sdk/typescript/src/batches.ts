@@ -6,7 +6,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
 import { sendWithLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { checkNone, checkRequest, optionCheck } from "./unknown-options.js";
+import { checkNone, checkRequest, noDryRun, optionCheck, wantsDryRun } from "./unknown-options.js";
 
 /** A batch to create. Each callback is a task that the batch enqueues once. */
 export interface NewBatch {
@@ -103,6 +103,7 @@ export class Batches {
 
   /** Closes a batch and cancels its unfinished tasks. */
   async cancel(id: string, options: CallOptions = {}): Promise<BatchInfo> {
+    if (wantsDryRun(options)) throw noDryRun("batches.cancel");
     checkRequest("batches.cancel", options, this.client.link.logger);
     return batchInfo(await this.client.change("POST", `/batches/${requiredPart("the batch", id)}:cancel`, {}, options));
   }

@@ -52,8 +52,10 @@ import {
   checkUnused,
   destructiveCheck,
   isRecord,
+  noDryRun,
   optionCheck,
   severalTasksCheck,
+  wantsDryRun,
 } from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
@@ -122,6 +124,21 @@ export interface Query {
   omitPayload?: boolean | undefined;
 }
 
+/** The criteria of `page`, and the page to return. */
+export interface PageQuery extends Query {
+  /** The `nextCursor` of the previous page, which had the same criteria. */
+  cursor?: string | undefined;
+  /** 1 to 1,000. Default: 100. */
+  pageSize?: number | undefined;
+}
+
+/** One page of a list of tasks. */
+export interface TaskPage {
+  tasks: TaskInfo[];
+  /** Empty on the last page. A short or empty page need not be the last. */
+  nextCursor: string;
+}
+
 const checkTls = optionCheck<TlsConfig>("tls", { ca: true, cert: true, key: true });
 const checkGet = optionCheck("get", { omitPayload: true, signal: true });
 const checkWait = optionCheck("wait", { signal: true, timeout: true });
@@ -149,21 +166,27 @@ const checkWatch = optionCheck<WatchQuery>(
   { ids: true, queue: true, kind: true, states: true, progress: true, after: true, onPosition: true },
   { state: "use states", signal: "pass it in the second argument, as in watch(query, { signal })" },
 );
-const checkQuery = optionCheck<Query>(
-  "list",
-  {
-    queue: true,
-    kind: true,
-    states: true,
-    where: true,
-    batchId: true,
-    workerId: true,
-    waitingFor: true,
-    newestFirst: true,
-    omitPayload: true,
-  },
-  { state: "use states", status: "use states", types: "use states" },
+const CRITERIA: Record<keyof Query, true> = {
+  queue: true,
+  kind: true,
+  states: true,
+  where: true,
+  batchId: true,
+  workerId: true,
+  waitingFor: true,
+  newestFirst: true,
+  omitPayload: true,
+};
+const USE_STATES = { state: "use states", status: "use states", types: "use states" };
+const checkQuery = optionCheck<Query>("list", CRITERIA, USE_STATES);
+const checkPage = optionCheck<PageQuery>(
+  "page",
+  { ...CRITERIA, cursor: true, pageSize: true },
+  { ...USE_STATES, limit: "use pageSize" },
 );
+const IN_QUERY = "pass it in the first argument";
+const checkPageCall = optionCheck("page", { signal: true }, { cursor: IN_QUERY, pageSize: IN_QUERY });
+const checkEdit = destructiveCheck("edit", CALL_OPTIONS);
 
 /** A receipt that knows its client. `state` is not enumerable, so the receipt is copied and serialized as plain data. */
 export interface TaskReceipt<Result = unknown> extends Receipt<Result> {
@@ -171,7 +194,7 @@ export interface TaskReceipt<Result = unknown> extends Receipt<Result> {
   state(options?: { signal?: AbortSignal }): Promise<State>;
 }
 
-/** Changes to apply to a task before it is retried. */
+/** The changes that `edit` or `correct` applies to a task. */
 export interface Correction {
   id: string;
   payload?: unknown;
@@ -214,7 +237,7 @@ const DEFAULT_RETRY = 30_000;
 const DEFAULT_ATTEMPT = 10_000;
 /** The duration of one long poll of `wait`, in seconds. */
 const WAIT = 30;
-/** How many tasks `correct` reads at once. Each read needs a connection. */
+/** How many tasks `edit` or `correct` reads at once. Each read needs a connection. */
 const MAX_READS = 32;
 const BY_KEY = "finding a task by its unique key";
 const SILENT: Logger = { info: () => {}, warn: () => {} };
@@ -366,22 +389,20 @@ export class Client {
   async *list(q: Query = {}, options: { signal?: AbortSignal } = {}): AsyncGenerator<TaskInfo, void, undefined> {
     checkQuery(q, this.link.logger);
     checkRequest("list", options, this.link.logger);
-    const pages = this.pages<{ tasks: ApiTask[] }>(
-      "/tasks",
-      {
-        queue: q.queue,
-        kind: q.kind,
-        states: q.states,
-        where: q.where,
-        batch_id: q.batchId,
-        worker_id: q.workerId,
-        waiting_for: q.waitingFor,
-        newest_first: q.newestFirst,
-        omit_payload: q.omitPayload,
-      },
-      options,
-    );
+    const pages = this.pages<{ tasks: ApiTask[] }>("/tasks", parametersOf(q), options);
     for await (const { tasks } of pages) for (const t of tasks) yield taskInfo(this.codec, t, q.omitPayload);
+  }
+
+  /** Returns one page of `list`, and the cursor of the next. */
+  async page(q: PageQuery = {}, options: { signal?: AbortSignal } = {}): Promise<TaskPage> {
+    checkPage(q, this.link.logger);
+    checkPageCall(options, this.link.logger);
+    const path = `/tasks${query({ ...parametersOf(q), cursor: q.cursor || undefined, limit: q.pageSize })}`;
+    const page = await this.call<{ tasks: ApiTask[]; next_cursor: string }>("GET", path, undefined, {
+      signal: options.signal,
+    });
+    const tasks = await Promise.all(page.tasks.map((t) => taskInfo(this.codec, t, q.omitPayload)));
+    return { tasks, nextCursor: page.next_cursor };
   }
 
   /** Explains why a task is not running. */
@@ -620,6 +641,7 @@ export class Client {
     ids: TaskRef | readonly TaskRef[] | TaskKey,
     options: CallOptions & { grace?: Duration | undefined } = {},
   ): Promise<Change[]> {
+    if (wantsDryRun(options) || (isKey(ids) && wantsDryRun(ids))) return Promise.reject(noDryRun("cancel"));
     checkCancel(options, this.link.logger);
     const fields = { grace_seconds: seconds(options.grace, "grace") };
     if (!isKey(ids)) return this.#change("cancel", ids, callOptions(options), fields);
@@ -658,6 +680,22 @@ export class Client {
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
   async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
     checkRequest("correct", options, this.link.logger);
+    return this.#correct("correct", corrections, options);
+  }
+
+  /** Changes waiting tasks and dead letters, which keep their state and their run time. Running and finished tasks are refused. */
+  async edit(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
+    if (!Array.isArray(corrections))
+      throw new RowlockError("invalid", "edit takes an array, as in edit([{ id, payload }])");
+    checkEdit(options);
+    return this.#correct("edit", corrections, options);
+  }
+
+  async #correct(
+    verb: "correct" | "edit",
+    corrections: readonly Correction[],
+    options: CallOptions,
+  ): Promise<Change[]> {
     for (const correction of corrections) checkCorrection(correction, this.link.logger);
     const reads: Promise<{ task: ApiTask }>[] = [];
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
@@ -680,7 +718,7 @@ export class Client {
         timeout_seconds: timeout === undefined ? undefined : milliseconds(timeout, "timeout") / 1000,
       };
     });
-    return changeList(this, "correct", await Promise.all(list), (corrections) => ({ corrections }), options);
+    return changeList(this, verb, await Promise.all(list), (corrections) => ({ corrections }), options);
   }
 
   /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. Without `to`, or with `{}`, the task runs now. */
@@ -781,6 +819,21 @@ export class Client {
     if (this.workers.size === 0) this.link.close();
     else void Promise.all([...this.workers].map((w) => w.interrupt())).then(() => this.link.close());
   }
+}
+
+/** Returns the criteria of a list in the API's form. */
+function parametersOf(q: Query): Parameters<typeof query>[0] {
+  return {
+    queue: q.queue,
+    kind: q.kind,
+    states: q.states,
+    where: q.where,
+    batch_id: q.batchId,
+    worker_id: q.workerId,
+    waiting_for: q.waitingFor,
+    newest_first: q.newestFirst,
+    omit_payload: q.omitPayload,
+  };
 }
 
 /** Returns the kind that was enqueued, if a unique key gave its receipt a task of another kind. */

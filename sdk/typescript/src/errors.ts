@@ -187,14 +187,25 @@ const CODES: Record<number, ErrorCode> = {
   16: "denied",
 };
 
+const UNIMPLEMENTED = 12;
+/** The errors with that status, whose public code does not tell them from other invalid requests. */
+const unimplemented = new WeakSet<RowlockError>();
+
+/** Reports whether a server lacks the method, as when a member forwards a request to a leader of an earlier version. */
+export function isUnimplemented(e: RowlockError): boolean {
+  return unimplemented.has(e);
+}
+
 /** Converts a server's error, of a whole request or of one task. */
 export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   const code = REASONS[e.reason ?? ""] ?? CODES[e.code ?? 13] ?? "internal";
-  return new RowlockError(code, e.message || e.status || "the server gave no reason", {
+  const error = new RowlockError(code, e.message || e.status || "the server gave no reason", {
     reason: e.reason || undefined,
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,
     retryAfter: extra.retryAfter,
   });
+  if (e.code === UNIMPLEMENTED) unimplemented.add(error);
+  return error;
 }
 
 /** An older server reads an unknown verb as part of a queue's name, and then refuses the first field of the request. */

@@ -9,8 +9,10 @@ export {
   type ClientConfig,
   type Correction,
   type Explanation,
+  type PageQuery,
   type Query,
   type TaskOutput,
+  type TaskPage,
   type TaskReceipt,
 } from "./client.js";
 export type { Codec } from "./codec.js";

@@ -130,7 +130,7 @@ const EQUIVALENTS: Record<string, string> = {
   repeat: "client.schedules",
   parent: "dependsOn or client.workflows",
   removeOnComplete: "the queue's retention",
-  removeOnFail: "client.delete, because retention does not delete dead letters",
+  removeOnFail: "client.delete, or the queue's dead-letter retention (deadLetterRetention)",
 };
 
 const BACKOFF_ADVICE = 'use { initial: "1s", multiplier: 2 } or { delays: ["1m"] }';

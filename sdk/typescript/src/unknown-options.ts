@@ -16,15 +16,34 @@ export function optionCheck<T>(
   known: Record<keyof T, true>,
   misleading: Record<string, string> = {},
 ): (options: object | undefined, logger: Warner) => void {
-  return (options, logger) => {
-    if (!checkShape(options, what, logger)) return;
-    for (const [name, value] of Object.entries(options)) {
-      if (value === undefined || Object.hasOwn(known, name)) continue;
-      const problem = `${what} has no option ${JSON.stringify(name)}`;
-      if (Object.hasOwn(misleading, name)) throw new RowlockError("invalid", `${problem}: ${misleading[name]}`);
-      warnOnce(logger, `${problem}, so it is ignored; ${choices(known)}`);
-    }
-  };
+  return (options, logger) => checkOptions(what, known, options, logger, misleading);
+}
+
+function checkOptions(
+  what: string,
+  known: object,
+  options: unknown,
+  logger: Warner,
+  misleading?: Record<string, string>,
+): void {
+  if (!checkShape(options, what, logger)) return;
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || Object.hasOwn(known, name)) continue;
+    const problem = `${what} has no option ${JSON.stringify(name)}`;
+    if (misleading && Object.hasOwn(misleading, name))
+      throw new RowlockError("invalid", `${problem}: ${misleading[name]}`);
+    warnOnce(logger, `${problem}, so it is ignored; ${choices(known)}`);
+  }
+}
+
+/** Reports whether an argument asks for a dry run. */
+export function wantsDryRun(argument: unknown): boolean {
+  return isRecord(argument) && "dryRun" in argument && Boolean(argument.dryRun);
+}
+
+/** Returns the error of a cancellation that was asked for a dry run. Its other unknown options are only logged. */
+export function noDryRun(call: string): RowlockError {
+  return new RowlockError("invalid", `${call} has no option "dryRun", so nothing was changed: use operations.count`);
 }
 
 /**
@@ -96,6 +115,7 @@ export function warnOnce(logger: Warner, message: string): void {
 }
 
 export const CALL_OPTIONS: Record<keyof CallOptions, true> = { signal: true, requestId: true };
+const NO_OPTIONS = {};
 
 export const PER_TASK = "pass it for each task, as in type.of(payload, options)";
 
@@ -107,12 +127,12 @@ export function severalTasksCheck(call: string): ReturnType<typeof optionCheck> 
 
 /** Checks the options of a call that has only those of every request. */
 export function checkRequest(call: string, options: CallOptions, logger: Warner): void {
-  optionCheck<CallOptions>(call, CALL_OPTIONS)(options, logger);
+  checkOptions(call, CALL_OPTIONS, options, logger);
 }
 
 /** Checks the surplus arguments of a call that has no options. */
 export function checkNone(call: string, [options]: readonly object[], logger: Warner): void {
-  optionCheck(call, {})(options, logger);
+  checkOptions(call, NO_OPTIONS, options, logger);
 }
 
 /** Returns the part of some options that concerns the request. */

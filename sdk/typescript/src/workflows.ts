@@ -5,7 +5,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
 import { sendWithLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { callOptions, checkNone, checkRequest, severalTasksCheck } from "./unknown-options.js";
+import { callOptions, checkNone, checkRequest, noDryRun, severalTasksCheck, wantsDryRun } from "./unknown-options.js";
 
 const checkEnqueue = severalTasksCheck("workflows.enqueue");
 
@@ -84,6 +84,7 @@ export class Workflows {
 
   /** Cancels the unfinished tasks, dependents first, and returns their number. */
   async cancel(id: string, options: CallOptions = {}): Promise<number> {
+    if (wantsDryRun(options)) throw noDryRun("workflows.cancel");
     checkRequest("workflows.cancel", options, this.client.link.logger);
     return (
       await this.client.change<{ tasks: number }>(

@@ -1,4 +1,4 @@
-// Delays that have passed, and lists of IDs of any length.
+// Delays that have passed, lists of IDs of any length, pages, edits and dry runs.
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { type Duration, RetryAfter, Snooze, task } from "@rowlock/sdk";
@@ -81,4 +81,39 @@ it("watches more than 1,000 tasks, and no others", { timeout }, async () => {
   const events = client.watch({ ids: ids.map((id) => id.toLowerCase()), after: "oldest" });
   assert.equal((await events.next()).value?.taskId, ids[0]);
   await events.return();
+});
+
+it("continues a page at its cursor", { timeout }, async () => {
+  const ids = await enqueue("paged", 3);
+  const first = await client.page({ queue: "paged", pageSize: 2 });
+  const last = await client.page({ queue: "paged", pageSize: 2, cursor: first.nextCursor });
+  const listed = [first, last].map((page) => page.tasks.map((t) => t.id));
+  assert.deepEqual(listed, [ids.slice(0, 2), ids.slice(2)]);
+  assert.equal(last.nextCursor, "");
+  await assert.rejects(client.page({}, { cursor: first.nextCursor } as never), /first argument/);
+});
+
+it("edits a task without running it", { timeout }, async () => {
+  const { id, runAt } = await client.get(await client.enqueue("t", { n: 1 }, { delay: "1d" }));
+  assert.deepEqual(await client.edit([{ id, payload: { n: 2 }, priority: 9 }]), [{ id, newId: id }]);
+  await assert.rejects(client.edit([{ id, priority: 1 }], { dryRun: true } as never), { code: "invalid" });
+  const got = await client.get(id);
+  assert.deepEqual([got.state, got.runAt, got.payload, got.priority], ["scheduled", runAt, { n: 2 }, 9]);
+  await client.cancel(id);
+  assert.equal((await client.edit([{ id, priority: 1 }]))[0]?.error?.code, "state");
+});
+
+it("refuses to cancel with dryRun, but not with other unknown options", { timeout }, async () => {
+  const batch = await client.batches.create();
+  const workflow = await client.workflows.enqueue("w", { a: task("t").of() });
+  const { id } = await client.enqueue("t", null, { unique: "dry", inBatch: batch.id });
+  const dry = { dryRun: true } as never;
+  const refusal = { code: "invalid", message: /"dryRun", so nothing was changed/ };
+  await assert.rejects(client.cancel(id, dry), refusal);
+  await assert.rejects(client.cancel({ unique: "dry", dryRun: true } as never), refusal);
+  await assert.rejects(client.batches.cancel(batch.id, dry), refusal);
+  await assert.rejects(client.workflows.cancel(workflow.workflowId, dry), refusal);
+  assert.equal((await client.get(id)).state, "pending");
+  await client.cancel(id, { dryRun: false, reason: "obsolete" } as never);
+  assert.equal((await client.get(id)).state, "cancelled");
 });

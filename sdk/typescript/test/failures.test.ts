@@ -49,7 +49,10 @@ it("records only the message by default", { timeout }, async () => {
 });
 
 it("advises deleting dead letters instead of BullMQ's removeOnFail", async () => {
-  await assert.rejects(client.enqueue(charge, "plain", { removeOnFail: true } as never), /use client\.delete/);
+  await assert.rejects(
+    client.enqueue(charge, "plain", { removeOnFail: true } as never),
+    /use client\.delete.*deadLetterRetention/,
+  );
 });
 
 it("reads the class back from any message", async () => {

@@ -1,9 +1,10 @@
-// The `final` argument of the event `failed` agrees with the server and the test client, over all short histories.
+// `isLastAttempt` and the `final` argument of the event `failed` agree with the server and the test client.
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, steps, task } from "@rowlock/sdk";
-import { TestClient } from "@rowlock/sdk/testing";
+import { type Client, handle, sandboxed, steps, task } from "@rowlock/sdk";
+import { type AttemptOptions, runTask, TestClient } from "@rowlock/sdk/testing";
+import answer from "./last-attempt-handler.js";
 import { crash, serverForFile } from "./server.js";
 
 const { client } = await serverForFile({ config: { logger: null } });
@@ -66,4 +67,36 @@ it("calls only the last failure final, on the server and in the test client", { 
   assert.deepEqual(wrong, [[], [], [], []]);
   const different = SCRIPTS.filter((s) => !deaths.includes(s) && real[0]?.get(s)?.length !== double[0]?.get(s)?.length);
   assert.deepEqual(different, []);
+});
+
+const asking = task<unknown, void>("asking", { maxAttempts: 2, backoff: { delays: [1] } });
+const inline = handle(asking, answer);
+
+it("tells a handler, also in a sandbox and in the test client", { timeout: 120_000 }, async () => {
+  const double = new TestClient();
+  const inSandbox = sandboxed(asking, new URL("./last-attempt-handler.js", import.meta.url));
+  for (const [c, run] of [
+    [client, () => client.work(inline, { maxTasks: 3, stopOn: [] })],
+    [client, () => client.work(inSandbox, { maxTasks: 3, stopOn: [] })],
+    [double, () => double.run(inline, { scheduled: true })],
+  ] as const) {
+    const { id } = await c.enqueue(asking, null);
+    await run();
+    const { state, errors } = await c.get(id);
+    const answers = errors.map((e) => e.message?.split("\n")[0]);
+    assert.deepEqual(answers, ["false false", "true false", "true true"]);
+    assert.equal(state, "dead_letter");
+  }
+});
+
+it("follows the options of runTask", async () => {
+  const cases: [AttemptOptions, string][] = [
+    [{}, "false false"],
+    [{ attempt: 2 }, "true false"],
+    [{ attempt: 2, workerDeaths: 1 }, "false false"],
+    [{ maxAttempts: 1 }, "true true"],
+    [{ isLastAttempt: true }, "true true"],
+  ];
+  for (const [options, want] of cases)
+    assert.equal(String((await runTask(inline, null, options)).error), `Error: ${want}`);
 });

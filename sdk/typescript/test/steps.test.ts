@@ -214,7 +214,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
 
   for (const response of [
     refusal(404, 5, "no_such_path"),
-    refusal(501, 12, "", "unknown service rowlock.v1.StepService"),
+    refusal(501, 12, "", "any text"),
     refusal(503, 14, "feature_level"),
   ]) {
     it(`fail with a retryable error if the server responds with ${response.status}`, async (t) => {

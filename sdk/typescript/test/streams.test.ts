@@ -150,7 +150,10 @@ describe("a step's stream", { timeout: 120_000 }, () => {
     const old = await throughProxy(t, server, (path) =>
       path.includes("/stream?") ? { status: 404, body } : undefined,
     );
-    for (const reader of [client, old]) {
+    const oldLeader = await throughProxy(t, server, (path) =>
+      path.includes("/stream?") ? { status: 501, body: { code: 12, status: "UNIMPLEMENTED" } } : undefined,
+    );
+    for (const reader of [client, old, oldLeader]) {
       for (const reason of ["step_failed", "task_ended", "value_omitted"] as const) {
         const { id } = await client.wait((await start(reason)).id);
         await assert.rejects(reader.stream(id, "answer").next(), { code: "state", reason });

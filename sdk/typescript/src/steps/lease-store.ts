@@ -45,6 +45,16 @@ export interface JournalLease extends Holder {
   revoke(): Promise<void>;
 }
 
+/** Reports whether a failure makes the task a dead letter. Below feature level 10, it is an estimate. */
+export function isLastAttempt(lease: JournalLease): boolean {
+  const left = lease.attemptsLeft ?? lease.given.attempts_left;
+  if (left) return left === 1;
+  const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = lease.given;
+  // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
+  const counted = journal ? attempt : attempt - worker_deaths;
+  return (lease.hasProgressed ? 1 : counted) >= max_attempts;
+}
+
 /** A journal that is read and written through the API, under a lease's token. */
 export class LeaseStore implements JournalStore {
   constructor(
@@ -71,6 +81,10 @@ export class LeaseStore implements JournalStore {
 
   get stopped(): StopCause | undefined {
     return this.lease.stopped;
+  }
+
+  get isLastAttempt(): boolean {
+    return isLastAttempt(this.lease);
   }
 
   load(): Promise<Page> {

@@ -181,6 +181,8 @@ export interface JournalStore extends ValuePolicy {
   readonly deadline: number;
   /** Why the handler was told to stop, if it was. */
   readonly stopped: StopCause | undefined;
+  /** As in `RunningTask`. Writes can change it. */
+  readonly isLastAttempt: boolean;
   /** Returns the whole journal. Its entries are shared with later attempts, so only `plain`, `constant` and `span` may be set. */
   load(): Promise<Page>;
   /** Notes that the function of a step is called. The outcome reports it, so that a graceful cancellation runs the handler again. */

@@ -2,7 +2,7 @@ import { part, query } from "../api.js";
 import type { ApiClient } from "../api-client.js";
 import { outputSubject, valueSubject } from "../codec.js";
 import { sleep } from "../duration.js";
-import { RowlockError } from "../errors.js";
+import { isUnimplemented, RowlockError } from "../errors.js";
 import { type ApiTask, hasEnded } from "../info.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { type Entry, isBackoff, type Page, RETRY_SUFFIX } from "./store.js";
@@ -76,8 +76,7 @@ async function read(get: Get, step: string, after: string): Promise<Response | u
   try {
     return await get<Response>(`/stream${query({ step, after, wait_seconds: WAIT })}`, WAIT * 1000);
   } catch (e) {
-    // The second case is a member that forwards the request to a leader of an earlier version.
-    if (!RowlockError.is(e) || (e.reason !== "no_such_path" && !/unknown (method|service)/.test(e.message))) throw e;
+    if (!RowlockError.is(e) || (e.reason !== "no_such_path" && !isUnimplemented(e))) throw e;
   }
   const { task } = await get<{ task: ApiTask }>("?omit_payload=true");
   if (task.redacted) throw new RowlockError("denied", "reading a stream requires the reader role on the task's queue");

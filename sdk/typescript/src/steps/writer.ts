@@ -1,7 +1,7 @@
 import { part } from "../api.js";
 import { performance, setImmediate } from "../clock.js";
 import { sleep } from "../duration.js";
-import { type ApiError, errorOf, RowlockError } from "../errors.js";
+import { type ApiError, errorOf, isUnimplemented, RowlockError } from "../errors.js";
 import { type ApiTask, storedResult } from "../info.js";
 import { backoff, type Caller } from "../link.js";
 import type { Page, Written } from "./store.js";
@@ -177,8 +177,7 @@ function retryPolicy(): (e: RowlockError) => boolean {
 
 function isUnsupported(e: unknown): e is RowlockError {
   if (!RowlockError.is(e)) return false;
-  // The last case is a member that forwards the request to a leader of an earlier version.
-  return e.code === "not_found" || e.reason === "feature_level" || e.message.includes("unknown service");
+  return e.code === "not_found" || e.reason === "feature_level" || isUnimplemented(e);
 }
 
 function unsupported(cause: RowlockError): RowlockError {

@@ -211,8 +211,8 @@ export async function runTask<Input, Payload, Result>(
     payload: Buffer.from(bytes).toString("base64"),
     labels: { ...labels, ...(hints && hintLabels(hints, labels)) },
   };
-  const run = async (): Promise<Settled> => {
-    const { journal } = memory.start(stored, client.encoding, modes, stop);
+  const run = async (isResumed: boolean): Promise<Settled> => {
+    const { journal, lease } = memory.start(stored, client.encoding, modes, stop);
     const surroundings: Surroundings = {
       signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
       log: (level, message) => void done.log.push({ level, message }),
@@ -221,17 +221,20 @@ export async function runTask<Input, Payload, Result>(
       journal: () => journal,
     };
     const task = await runningTask(PLAIN, given, surroundings, (id) => memory.result(id));
+    // The options can change the counts, which the stored task does not know.
+    const counted = (): number => (isResumed || lease.hasProgressed ? 1 : task.attempt - task.workerDeaths);
+    Object.defineProperty(task, "isLastAttempt", { get: () => counted() >= task.maxAttempts });
     const outcome = await attempt(PLAIN, type, Object.assign(task, changes));
     warnOfMissedSteps(task, outcome);
     return outcome;
   };
-  let o = await run();
+  let o = await run(false);
   for (let resumes = 0; o.kind === "suspended"; resumes++) {
     if (resumes >= MAX_RESUMES) throw new Error(`stopped after 10,000 resumes: does ${type.kind} loop endlessly?`);
     memory.settle(stored, o);
     await memory.run(client.encoding, [...children, type], { scheduled: true, ...modes }, stored);
     if (stored.state !== "pending") break;
-    o = await run();
+    o = await run(true);
   }
   const steps = await client.steps(id);
   if (steps.length > 0) done.steps = steps;

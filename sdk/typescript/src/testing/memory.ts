@@ -9,7 +9,7 @@ import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
 import { exponentialDelay } from "../options.js";
 import { JournalCache } from "../steps/cache.js";
-import { LeaseStore } from "../steps/lease-store.js";
+import { type JournalLease, LeaseStore } from "../steps/lease-store.js";
 import { MAX_MISSED } from "../steps/replay.js";
 import { type Entry, type JournalStore, noteCancelling, type StepModes } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
@@ -858,7 +858,12 @@ export class Memory implements Caller {
   }
 
   /** Starts an attempt that runs without a worker, and so needs its own access to the journal. */
-  start(t: Stored, encoding: Encoding, modes: StepModes, stopped?: StopCause): Started & { journal: JournalStore } {
+  start(
+    t: Stored,
+    encoding: Encoding,
+    modes: StepModes,
+    stopped?: StopCause,
+  ): Started & { journal: JournalStore; lease: JournalLease } {
     const started = this.#lease(t);
     const given = Object.assign(started.given, modes);
     const access = {
@@ -869,7 +874,7 @@ export class Memory implements Caller {
     };
     const deadline = performance.now() + ((t.timeout_seconds ?? 0) * 1000 || Number.POSITIVE_INFINITY);
     const lease = { given, stopped, deadline, isHeld: false, hasProgressed: false, revoke: async () => {} };
-    return { ...started, journal: new LeaseStore(access, lease) };
+    return { ...started, lease, journal: new LeaseStore(access, lease) };
   }
 
   /** Runs the due tasks and any that they enqueue, one at a time. It stops when it is the turn of the task `until`. */

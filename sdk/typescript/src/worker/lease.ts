@@ -1,4 +1,5 @@
 import { performance } from "../clock.js";
+import { isLastAttempt } from "../steps/lease-store.js";
 import type { Settled } from "./attempt.js";
 import { type StopCause, Stopped } from "./outcome.js";
 import type { LeasedTask, RunningTask } from "./running.js";
@@ -64,14 +65,8 @@ export class Lease {
     return this.receivedAt + (this.timeout || Number.POSITIVE_INFINITY);
   }
 
-  /** Whether a failure makes the task a dead letter. Below feature level 10, it is an estimate. */
   get isLastAttempt(): boolean {
-    const left = this.attemptsLeft ?? this.given.attempts_left;
-    if (left) return left === 1;
-    const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = this.given;
-    // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
-    const counted = journal ? attempt : attempt - worker_deaths;
-    return (this.hasProgressed ? 1 : counted) >= max_attempts;
+    return isLastAttempt(this);
   }
 
   /** The hold that its outcome puts on its fair key, if the servers support that. */

@@ -48,6 +48,11 @@ export interface RunningTask {
   /** Starts at 1. Snoozed, suspended and released attempts are not counted. */
   readonly attempt: number;
   readonly maxAttempts: number;
+  /**
+   * Whether the task gets no retry if this attempt fails now. A durable step that succeeds restarts the count, so read it after the
+   * failure. Below feature level 10, it is an estimate. The SDK always sets it; a task object that a test builds may omit it.
+   */
+  readonly isLastAttempt?: boolean;
   readonly priority: number;
   /** The timeout of this attempt in milliseconds; 0 is none. */
   readonly timeout: number;
@@ -184,7 +189,7 @@ export interface Surroundings {
 }
 
 /** The fields of a running task that are data. */
-export type TaskData = Omit<RunningTask, "signal" | "log" | "output" | "progress" | "parent">;
+export type TaskData = Omit<RunningTask, "isLastAttempt" | "signal" | "log" | "output" | "progress" | "parent">;
 
 const HINTS = Symbol.for("rowlock.hints");
 
@@ -273,6 +278,7 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
     if (parent.resultDropped) failOnRead(parent, "result", () => new Permanent(droppedError(`task ${parent.taskId}`)));
   }
   task.parent = (ref) => task.parents.find((p) => p.ref === ref || p.taskId === ref);
+  Object.defineProperty(task, "isLastAttempt", IS_LAST_ATTEMPT);
   return Object.defineProperty(task, "signal", LAZY_SIGNAL);
 }
 
@@ -290,6 +296,18 @@ const LAZY_SIGNAL: PropertyDescriptor = {
   configurable: true,
   get(this: Connected): AbortSignal {
     return this[SURROUNDINGS].signal;
+  },
+};
+
+const IS_LAST_ATTEMPT: PropertyDescriptor = {
+  enumerable: true,
+  configurable: true,
+  get(this: Connected): boolean {
+    return this[SURROUNDINGS].journal().isLastAttempt;
+  },
+  // A middleware may add its own property of this name.
+  set(this: Connected, value: unknown): void {
+    Object.defineProperty(this, "isLastAttempt", { value, writable: true });
   },
 };
 

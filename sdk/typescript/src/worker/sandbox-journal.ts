@@ -29,19 +29,21 @@ export interface JournalRequest {
 export interface JournalResponse {
   id: number;
   value?: unknown;
+  /** The store's value after a write. */
+  isLastAttempt?: boolean;
   error?: { code: ErrorCode; message: string; reason: string | undefined };
 }
 
 /** The part of a store that is sent with the task. */
-export interface JournalData extends Pick<JournalStore, "terms" | "strictValues"> {
+export interface JournalData extends Pick<JournalStore, "terms" | "strictValues" | "isLastAttempt"> {
   /** Until the attempt times out, in milliseconds. The processes have different clocks. */
   timeLeft: number;
 }
 
 /** Returns what a sandbox needs to know of a store. */
-export function journalData({ terms, strictValues, deadline }: JournalStore): JournalData {
+export function journalData({ terms, strictValues, isLastAttempt, deadline }: JournalStore): JournalData {
   const { payload: _p, related: _r, onCancelling: _o, ...data } = terms as LeasedTask;
-  return { terms: data, strictValues, timeLeft: deadline - performance.now() };
+  return { terms: data, strictValues, isLastAttempt, timeLeft: deadline - performance.now() };
 }
 
 let lastId = 0;
@@ -51,6 +53,7 @@ export class SandboxStore implements JournalStore {
   readonly terms: Terms;
   readonly deadline: number;
   readonly strictValues: boolean | undefined;
+  isLastAttempt: boolean;
   readonly #calls = new Map<number, (response: JournalResponse) => void>();
   #hasStartedStep = false;
 
@@ -62,6 +65,7 @@ export class SandboxStore implements JournalStore {
     this.terms = data.terms;
     this.deadline = performance.now() + data.timeLeft;
     this.strictValues = data.strictValues;
+    this.isLastAttempt = data.isLastAttempt;
   }
 
   get stopped(): StopCause | undefined {
@@ -99,7 +103,10 @@ export class SandboxStore implements JournalStore {
   }
 
   receive(response: JournalResponse): void {
-    this.#calls.get(response.id)?.(response);
+    const settle = this.#calls.get(response.id);
+    if (!settle) return; // it may belong to the previous task
+    this.isLastAttempt = response.isLastAttempt ?? this.isLastAttempt;
+    settle(response);
     this.#calls.delete(response.id);
   }
 
@@ -119,7 +126,10 @@ export async function serveJournal(store: JournalStore, { id, call }: JournalReq
   try {
     if ("load" in call) return { id, value: await loadOpened(store) };
     if ("step" in call) return { id, value: store.noteStep() };
-    if ("write" in call) return { id, value: await store.write(call.write) };
+    if ("write" in call) {
+      const value = await store.write(call.write);
+      return { id, value, isLastAttempt: store.isLastAttempt };
+    }
     if ("open" in call) return { id, value: await store.open(call.open) };
     if ("warn" in call) return { id, value: store.warn(call.warn, call.message) };
     const { kind, payload, options } = call.child;
