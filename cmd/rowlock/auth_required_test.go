@@ -63,6 +63,65 @@ func TestSecuredDirectoryIsNotServedOpen(t *testing.T) {
 	}
 }
 
+// checkJoin starts and stops a server, and checks whether it refuses to join without authentication.
+func checkJoin(t *testing.T, when string, refused bool, args []string) {
+	t.Helper()
+	s, err := boot(args...)
+	if err == nil {
+		s.stop()
+	}
+	if (err != nil) != refused || refused && !strings.Contains(err.Error(), "its cluster requires tokens") {
+		t.Errorf("%s: got %v, want a refusal: %t", when, err, refused)
+	}
+}
+
+// tlsCluster creates credentials. It returns the flags for a token and for an admin, and a function that returns a server's arguments.
+func tlsCluster(t *testing.T) (token string, admin []string, server func(name string, flags ...string) []string) {
+	t.Helper()
+	dir := t.TempDir()
+	tls, file := memberTLS(t, dir), filepath.Join(dir, "token")
+	mustRun(t, "", "token", "new", "--out", file)
+	admin = []string{"--token-file", file, "--tls-ca", filepath.Join(dir, "ca.pem")}
+	server = func(name string, flags ...string) []string {
+		return slices.Concat([]string{"server", "--node-id", name, "--data-dir", filepath.Join(dir, name), "--max-voters", "1"}, tls, flags)
+	}
+	return "--bootstrap-token-file=" + file, admin, server
+}
+
+func TestServerWithoutCredentialsDoesNotJoin(t *testing.T) {
+	t.Parallel()
+	token, admin, server := tlsCluster(t)
+	leader := started(t, server("leader", token, "--bootstrap-expect=1")...)
+	defer leader.stop()
+	join := "--join=" + leader.API
+	open := started(t, server("loopback", join)...)
+	checkJoin(t, "through the leader", true, server("replacement1", reachablePort, join))
+	checkJoin(t, "through an open member", true, server("replacement2", reachablePort, "--join", open.API))
+	open.stop()
+	if members := mustRun(t, leader.API, append([]string{"cluster", "members"}, admin...)...); strings.Contains(members, "replacement") {
+		t.Errorf("a refused server is a member: %s", members)
+	}
+	checkJoin(t, "after it joined on loopback", true, server("loopback", reachablePort, join))
+	checkJoin(t, "with the token", false, server("replacement1", reachablePort, join, token))
+	checkJoin(t, "with --insecure", false, server("replacement2", reachablePort, join, "--insecure"))
+	checkJoin(t, "with client certificates", false, server("certificates", reachablePort, join, "--tls-require-client-cert"))
+	checkJoin(t, "with --accept-anonymous", false, server("anonymous", reachablePort, join, token, "--accept-anonymous"))
+}
+
+func TestRemovedServerWithoutCredentialsDoesNotRejoin(t *testing.T) {
+	t.Parallel()
+	token, admin, server := tlsCluster(t)
+	leader := started(t, server("leader", token, "--bootstrap-expect=1", "--accept-anonymous")...)
+	checkJoin(t, "while tokens are being enabled", false, server("open", reachablePort, "--join", leader.API))
+	leader.stop()
+	leader = started(t, server("leader", token)...)
+	defer leader.stop()
+	open := server("open", reachablePort, "--join", leader.API)
+	checkJoin(t, "as a member", false, open)
+	mustRun(t, leader.API, append([]string{"cluster", "remove", "open", "--yes"}, admin...)...)
+	checkJoin(t, "after its removal", true, open)
+}
+
 func TestRestoredDirectoryIsNotServedOpen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

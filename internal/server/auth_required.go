@@ -7,7 +7,7 @@ import (
 )
 
 // ErrAuthRequired keeps a server whose credentials are missing from giving everyone access to its data.
-var ErrAuthRequired = errors.New("the data directory was restored or has been served with authentication, " +
+var ErrAuthRequired = errors.New("the data directory was restored or has been served with authentication, or its cluster requires tokens, " +
 	"but this server has neither a bootstrap token nor required client certificates")
 
 func (c *Config) hasCredentials() bool {
@@ -35,6 +35,20 @@ func (c *Config) checkAuthRequired() error {
 		return ErrAuthRequired
 	}
 	return err
+}
+
+// onTokensRequired is called before a server without credentials joins a cluster that requires tokens. It stops the server unless that is
+// on loopback, and marks the data directory for later starts.
+func (s *Server) onTokensRequired() error {
+	err := store.SetAuthRequired(s.config.Node.DataDir, true)
+	if !s.config.Reachable {
+		return err
+	}
+	select {
+	case s.refused <- ErrAuthRequired:
+	default: // the server is already stopping
+	}
+	return ErrAuthRequired
 }
 
 // recordAuthRequired updates the marker in the data directory, whose lock the node must hold. A start on loopback keeps the marker, and a

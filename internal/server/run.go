@@ -82,7 +82,8 @@ func (s *Server) runBackground(ctx context.Context) {
 	group.Wait()
 }
 
-// whenReady waits for a leader, logs the addresses and calls OnReady. It returns when ctx is cancelled or OnReady fails.
+// whenReady waits for a leader, logs the addresses and calls OnReady. It returns when ctx is cancelled, the server must not join,
+// or OnReady fails.
 func (s *Server) whenReady(ctx context.Context) error {
 	logger := s.config.Logger
 	warning := time.NewTimer(readyWarningDelay)
@@ -91,6 +92,8 @@ func (s *Server) whenReady(ctx context.Context) error {
 		select {
 		case <-s.node.Ready():
 			ready = true
+		case err := <-s.refused:
+			return err
 		case <-warning.C:
 			logger.Warn("not ready yet: no leader is known", "after", readyWarningDelay)
 		case <-ctx.Done():

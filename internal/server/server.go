@@ -27,6 +27,7 @@ type Server struct {
 	api         *rpc.Server
 	dashboard   net.Listener // nil without sockets
 	memory      *memoryTuner // nil without Config.Memory
+	refused     chan error   // why the server must not join its cluster
 }
 
 // New opens the data directory and the listeners. With an empty directory it blocks until it has found or bootstrapped a cluster, or
@@ -41,7 +42,7 @@ func New(ctx context.Context, c Config) (*Server, error) {
 	if err := c.checkAuthRequired(); err != nil {
 		return nil, err
 	}
-	s := &Server{config: c, credentials: memberCredentials{c.Security, c.API.Bootstrap.Token}}
+	s := &Server{config: c, credentials: memberCredentials{c.Security, c.API.Bootstrap.Token}, refused: make(chan error, 1)}
 	defer s.watchCertificates(ctx)() // certificates can be renewed while the member waits for its cluster
 	protectBackups(&c)
 	registry := NewRegistry()
@@ -68,6 +69,9 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 		Join: m.Join, Expect: m.BootstrapExpect, Refuse: m.Exposed,
 		Late:    m.StatefulSet != nil && m.StatefulSet.Late(c.Node.NodeID, m.BootstrapExpect),
 		APIAddr: c.API.APIAddr, HTTPAddr: c.API.HTTPAddr, Version: c.Version, Logger: c.Logger, Security: c.Security, Network: c.Network,
+	}
+	if !c.Insecure && !c.hasCredentials() {
+		s.former.OnTokensRequired = s.onTokensRequired
 	}
 	node := c.Node
 	if c.AddProcessors {

@@ -93,6 +93,9 @@ func (f *Former) announce(ctx context.Context, n Member, p *members.Peers) error
 	ask := func(c grpc.ClientConnInterface) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
 		defer cancel()
+		if err := f.checkLeader(ctx, st.ServerID, c, p); err != nil {
+			return err
+		}
 		_, err := pb.NewClusterServiceClient(c).JoinCluster(ctx, req)
 		stopIfCopy(n, err)
 		return err

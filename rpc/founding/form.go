@@ -51,6 +51,9 @@ type Former struct {
 	Security *cert.Security
 	// Refuse, if not nil, is the error that Form returns instead of bootstrapping a cluster. The server can still join one.
 	Refuse error
+	// OnTokensRequired, if set, is called before the server joins a cluster that requires tokens, and keeps it out by returning an error.
+	// Form then returns that error, and Announce retries.
+	OnTokensRequired func() error
 	// Network carries all connections. The default is TCP.
 	Network network.Network
 }
@@ -135,6 +138,9 @@ func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResu
 				return nil, "", fmt.Errorf(
 					"%w: the server at %s is at feature level %d, but this version supports up to %d: upgrade this server",
 					raftfsm.ErrTooOld, at, level, w.self.SupportedLevel)
+			}
+			if wait, err := f.checkFounders(ctx, w.self.Self.ServerID, found); wait != "" || err != nil {
+				return nil, wait, err
 			}
 			return &raftfsm.Founding{ClusterID: id}, "", nil
 		}

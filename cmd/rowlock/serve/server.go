@@ -33,8 +33,8 @@ one.
 
 To form a cluster on addresses other than loopback, configure TLS and authentication (see 'rowlock cert' and
 'rowlock token new'), or pass --insecure on a trusted network. A server on such addresses also refuses to
-start without authentication if its data directory was restored or has been served with authentication.
---insecure overrides that, also for later starts.
+start without authentication if its data directory was restored or has been served with authentication,
+or if it joins a cluster that requires tokens. --insecure overrides that, also for later starts.
 
 On SIGTERM, the server reports not ready, transfers leadership, releases its embedded worker's tasks and
 finishes in-flight requests. A second signal stops it immediately, unless it repeats the first within a
