@@ -30,7 +30,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/rpc/output"
 	"github.com/rowlock/rowlock/rpc/work"
-	"github.com/rowlock/rowlock/task"
 )
 
 // Server is the API of one member: gRPC on one port, HTTP on another.
@@ -52,6 +51,7 @@ type Server struct {
 	peers      *members.Peers
 	forward    *members.Forwarder
 	guard      *access.Guard
+	audit      *auditRecorder
 	budget     *intake.Budget
 	shortCalls *teamCalls
 	http       *httpapi.Server
@@ -74,9 +74,10 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
 	s.shortCalls = newTeamCalls(cfg.concurrency.short, func() bool { return node.CrowdedByRecords(cfg.Node) })
+	s.audit = newAuditRecorder(cfg.Node, s.peers, cfg.Logger)
 	s.guard = access.New(access.Config{
 		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
-		Record:  s.record,
+		Record:  s.audit.record,
 		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})
 	health := &diagnosis.Watch{Node: cfg.Node, Now: cfg.AgreedNow, Waits: diagnosis.NewWaits(cfg.Node, cfg.AgreedNow)}
@@ -145,15 +146,6 @@ func (s *Server) bound(l net.Listener) *boundedListener {
 	return &boundedListener{Listener: l, limit: int64(s.cfg.concurrency.conns)}
 }
 
-// record adds an action that proposed no command to the audit log. A follower asks the leader to record it.
-func (s *Server) record(ctx context.Context, note task.AuditNote) error {
-	if s.cfg.Node.Serving() {
-		_, err := node.Propose(ctx, s.cfg.Node, &task.Audited{Note: note}, true)
-		return err
-	}
-	return s.peers.RecordAction(ctx, s.cfg.Node.OtherLeader(), note)
-}
-
 func (s *Server) listen() (err error) {
 	if s.apiListener, err = s.cfg.Network.Listen(s.cfg.APIAddr); err != nil {
 		return fmt.Errorf("api: listen for gRPC: %w", err)
@@ -219,6 +211,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.watch.Run(inner) })
 	group.Go(func() { s.forward.Run(inner) })
 	group.Go(func() { s.guard.Run(inner) })
+	group.Go(func() { s.audit.run(inner) })
 	s.cfg.Node.SetDispatcher(s.workers.Dispatcher())
 	serve("members", func() error { return s.members.Serve(s.cfg.Node.PeerListener()) })
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
@@ -266,6 +259,7 @@ func (s *Server) stop() error {
 		<-stopped
 	}
 	s.enqueues.Shutdown(ctx)
+	s.audit.flush(ctx)
 	return errors.Join(err, s.http.Close(), s.peers.Close())
 }
 

@@ -156,6 +156,9 @@ func (g *Guard) record(ctx context.Context, a *node.Audit, failure error) {
 		if s.Code() == codes.InvalidArgument || s.Code() == codes.NotFound || s.Code() == codes.PermissionDenied {
 			return // the request was rejected before it attempted anything
 		}
+		if fault.Reason(s) == "not_leader" {
+			return // the request is repeated at the leader, which records it
+		}
 		a.Note.Outcome = s.Message()
 	}
 	// The proposal must not get an audit record of its own.
