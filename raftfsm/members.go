@@ -370,6 +370,12 @@ func (n *Node) OtherLeader() string {
 	return string(address)
 }
 
+// HasMemberAt reports whether a Raft address is in this member's configuration, or is that of the leader, which may have moved.
+func (n *Node) HasMemberAt(address string) bool {
+	listed := slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.Address) == address })
+	return listed || address == n.OtherLeader()
+}
+
 // LeaderAPI returns the leader's API address, or "" if this member is the leader or has not learned the address.
 func (n *Node) LeaderAPI() string {
 	_, leader := n.raft.LeaderWithID()

@@ -52,11 +52,12 @@ const (
 
 // Peers holds gRPC connections to the other members, by Raft address. The node dials them and verifies each peer's identity.
 type Peers struct {
-	dial    func(ctx context.Context, address string) (net.Conn, error)
+	node    Dialer
 	perLane int // limit on long requests per connection
 
-	mu    sync.Mutex // guards conns
-	conns map[string]*Lanes
+	mu        sync.Mutex // guards conns and requested
+	conns     map[string]*Lanes
+	requested map[string]bool // see dialIfNeeded
 
 	clockless sync.Map // server IDs of older members that refuse to report their time
 }
@@ -65,7 +66,7 @@ var _ raftfsm.Discoverer = (*Peers)(nil)
 
 // NewPeers returns a Peers that dials through n, and sends at most perLane long requests on each connection.
 func NewPeers(n Dialer, perLane int) *Peers {
-	return &Peers{dial: n.DialPeer, perLane: perLane, conns: map[string]*Lanes{}}
+	return &Peers{node: n, perLane: perLane, conns: map[string]*Lanes{}, requested: map[string]bool{}}
 }
 
 // Conn returns the connections to an address. They are established on first use.
@@ -75,11 +76,13 @@ func (p *Peers) Conn(address string) (*Lanes, error) {
 	if p.conns == nil {
 		return nil, fault.ErrStopping
 	}
+	p.requested[address] = true
 	if c := p.conns[address]; c != nil {
 		return c, nil
 	}
 	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second})
-	c, err := NewLanes(p.perLane, 0, func() (*grpc.ClientConn, error) { return p.connect(address, pings) })
+	dialer := grpc.WithContextDialer(p.dialIfNeeded)
+	c, err := NewLanes(p.perLane, 0, func() (*grpc.ClientConn, error) { return p.connect(address, dialer, pings) })
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +92,6 @@ func (p *Peers) Conn(address string) (*Lanes, error) {
 
 func (p *Peers) connect(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, append(more,
-		grpc.WithContextDialer(p.dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
@@ -190,7 +192,7 @@ const imagePart = 256 << 10
 //
 // The file has a connection of its own, without pings. On a slow link, pings and status requests would time out behind it.
 func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAnnouncement, image io.Reader) error {
-	c, err := p.connect(address)
+	c, err := p.connect(address, grpc.WithContextDialer(p.node.DialPeer))
 	if err != nil {
 		return err
 	}
