@@ -118,7 +118,9 @@ func (n *Node) open() error {
 	if err := n.assemble(&r, alone); err != nil {
 		return err
 	}
-	n.foreignDials.bootstrappedAlone.Store(founding.Alone())
+	if err := n.armGuard(founding); err != nil {
+		return errors.Join(err, n.raft.Shutdown().Error())
+	}
 	if err := n.metrics.register(n); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}

@@ -36,6 +36,7 @@ func (n *Node) Run(ctx context.Context) error {
 	p.working.Go(func() { n.clockMonitor.run(p.work) })
 	p.working.Go(func() { n.watchOwnAddress(p.work) })
 	p.working.Go(func() { n.watchRemoval(p.work) })
+	p.working.Go(func() { n.watchGuard(p.work) })
 	p.working.Go(func() { n.failover.run(p.work) })
 	p.working.Go(func() { n.leaderWatch.run(p.work) })
 	p.working.Go(func() { n.runVacuums(p.work) })

@@ -1,10 +1,14 @@
 package raftfsm
 
 import (
+	"context"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/store"
 )
 
 // A member that loses its disk and may bootstrap alone starts a second, empty cluster at an address that clients still use. Its only
@@ -12,6 +16,8 @@ import (
 //
 // The server refuses requests instead of exiting, because the dialer may be the last survivor of a lost cluster, and the operator may be
 // about to restore a backup here.
+//
+// Only an active guard survives a restart. Otherwise, a stray cluster could take down a single server that has run for years.
 
 const (
 	// foreignDialWindow is the longest interval between two dials that counts as repeated dialing, and how long the last one has effect.
@@ -22,17 +28,64 @@ const (
 
 // foreignDials records the connections from members of other clusters.
 type foreignDials struct {
-	bootstrappedAlone atomic.Bool // by this process; set after raft has started
-	repeatedAt        atomic.Pointer[time.Time]
+	armed      atomic.Bool // see armGuard
+	repeatedAt atomic.Pointer[time.Time]
 
 	mu           sync.Mutex // guards the fields below
 	last, logged time.Time
+	marked       bool // see markGuard
 }
 
 // secondClusterProblem is what such a server reports about itself. It must not contain "; ", which separates problems.
 const secondClusterProblem = "it has bootstrapped a new cluster alone, but members of another cluster keep dialing it, so it refuses " +
-	"requests. Do not just restart it: it would then serve the new cluster, even with --join. If it was one of those members, stop it, " +
-	"move its data directory away, and start it with --join. If their cluster is lost, stop them, or restore a backup here"
+	"requests, also after a restart. If it was one of those members, stop it, move its data directory away, and start it with --join. " +
+	"To retire it, stop it before you run 'rowlock cluster remove', which ends the dials. If their cluster is lost, stop them, or restore " +
+	"a backup here. If their cluster is unrelated, remove its member at this address, or give this server another --raft-addr"
+
+// armGuard enables the guard if this process has bootstrapped a cluster alone, or the previous one was guarded when it stopped. Raft must
+// have started.
+func (n *Node) armGuard(founding Founding) error {
+	marked, err := store.Guarded(n.config.DataDir)
+	if err != nil {
+		return err
+	}
+	d := &n.foreignDials
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.marked = marked
+	if marked { // the start counts as a dial, so that no request gets in before the next one
+		now := time.Now()
+		d.last = now
+		d.repeatedAt.Store(&now)
+	}
+	d.armed.Store(marked || founding.Alone())
+	n.markGuard()
+	return nil
+}
+
+// watchGuard removes the marker when the guard ends, until ctx is done.
+func (n *Node) watchGuard(ctx context.Context) {
+	d := &n.foreignDials
+	for running := d.armed.Load(); running; {
+		running = sleep(ctx, aligned.Next(peerPollInterval))
+		d.mu.Lock()
+		n.markGuard()
+		d.mu.Unlock()
+	}
+}
+
+// markGuard records in the data directory whether the server is guarded. The caller must hold n.foreignDials.mu.
+func (n *Node) markGuard() {
+	d := &n.foreignDials
+	guarded := n.MayBeSecondCluster()
+	if guarded == d.marked {
+		return
+	}
+	d.marked = guarded
+	if err := store.SetGuarded(n.config.DataDir, guarded); err != nil { // a member must run on a full disk
+		n.config.Logger.Error("cannot record for the next start whether this server may be a second cluster", "error", err)
+	}
+}
 
 // noteForeignDial records a connection from a member of another cluster.
 func (n *Node) noteForeignDial(clusterID string, from net.Addr) {
@@ -43,6 +96,7 @@ func (n *Node) noteForeignDial(clusterID string, from net.Addr) {
 		d.repeatedAt.Store(&now)
 	}
 	d.last = now
+	n.markGuard()
 	if now.Sub(d.logged) >= foreignDialLogInterval && n.MayBeSecondCluster() {
 		d.logged = now
 		n.config.Logger.Error("this server may have started a second cluster", "because", secondClusterProblem,
@@ -50,10 +104,10 @@ func (n *Node) noteForeignDial(clusterID string, from net.Addr) {
 	}
 }
 
-// MayBeSecondCluster reports whether this process has bootstrapped a cluster alone, and members of another cluster keep dialing it. The
+// MayBeSecondCluster reports whether this server has bootstrapped a cluster alone, and members of another cluster keep dialing it. The
 // API then refuses requests. A restore or a second member shows that the new cluster is intended.
 func (n *Node) MayBeSecondCluster() bool {
 	at := n.foreignDials.repeatedAt.Load()
-	return at != nil && time.Since(*at) < foreignDialWindow && n.foreignDials.bootstrappedAlone.Load() &&
+	return at != nil && time.Since(*at) < foreignDialWindow && n.foreignDials.armed.Load() &&
 		n.Timeline() == 0 && len(n.servers()) == 1
 }

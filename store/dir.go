@@ -35,6 +35,7 @@ const (
 	setAsideName   = "set-aside"
 	sessionsName   = "host-sessions"
 	authName       = "auth-required"
+	guardName      = "second-cluster-guard"
 
 	// asidePattern matches the directories that SetAside creates, whose names end with a time.
 	asidePattern = "aside-????????T??????.???Z"
@@ -47,7 +48,7 @@ func usedNames() []string {
 		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
 		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
 		restoringName, restoringName + disk.New, activityName, activityName + disk.New, sessionsName, sessionsName + disk.New,
-		unixsocket.Name, unixsocket.DashboardName, authName,
+		unixsocket.Name, unixsocket.DashboardName, authName, guardName,
 	}
 }
 

@@ -64,6 +64,24 @@ func TestRestoreWhileAnotherClusterDials(t *testing.T) {
 	mustRun(t, s.API, "enqueue", "mail")
 }
 
+func TestBackupSkipsASecondClusterAmongSeveralAddresses(t *testing.T) {
+	t.Parallel()
+	guarded := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "guarded", "--bootstrap-expect", "1")
+	t.Cleanup(func() { guarded.stop() })
+	original := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "original", "--bootstrap-expect", "1")
+	dialAsOtherCluster(t, guarded.Raft)
+	both := guarded.API + "," + original.API
+	saved := mustRun(t, both, "backup", "save", "--to", t.TempDir(), "-o", "json")
+	if !strings.Contains(saved, `"original"`) {
+		t.Errorf("the backup is not from the original cluster: %s", saved)
+	}
+	original.stop()
+	code, _, stderr := run(t, both, "backup", "save", "--to", t.TempDir(), "--call-timeout", "300ms")
+	if code != cli.ExitUnavailable {
+		t.Errorf("while the original cluster is down: exit code %d: %s", code, stderr)
+	}
+}
+
 func TestDialerWithoutACertificateDoesNotStopAServer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

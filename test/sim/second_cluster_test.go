@@ -99,7 +99,7 @@ func TestFirstServerThatLostItsDiskAcknowledgesNothing(t *testing.T) {
 				t.Errorf("%s says %q, want %q", path, got, want)
 			}
 		}
-		for _, advice := range []string{"Do not just restart it", "even with --join", "start it with --join"} {
+		for _, advice := range []string{"start it with --join", "stop it before", "restore a backup", "another --raft-addr"} {
 			if !strings.Contains(c.Log(), advice) || !strings.Contains(first.Status().Degraded, advice) {
 				t.Errorf("the log or the status lacks %q: %q", advice, first.Status().Degraded)
 			}
@@ -138,7 +138,73 @@ func TestSurvivorOfALostClusterDoesNotStopANewServerForGood(t *testing.T) {
 		check("after the survivor has returned", false)
 		first.Kill()
 		first.Start()
-		check("after a restart", true)
+		check("after a restart", false)
+		survivor.Kill()
+		check("after the restart and the last dial", true)
+		first.Kill()
+		first.Start()
+		survivor.Start()
+		check("after a restart while it served", true)
+	})
+}
+
+func TestGuardedServerRestartsGuarded(t *testing.T) {
+	joins := false
+	firstServer(t, &joins, func(t *testing.T, c *sim.Cluster) {
+		growAndLoseFirstDisk(t, c)
+		first := c.Members[0]
+		check := func(when string, want bool) {
+			t.Helper()
+			if err := first.AwaitReady(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got := accepts(t, c.Program("producer"), first); got != want {
+				t.Fatalf("%s: accepts tasks: %t, want %t", when, got, want)
+			}
+		}
+		check("at first", false)
+		joins = true
+		first.Kill()
+		first.Start()
+		check("after a crash, with --join", false)
+		if err := first.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		heal := c.Isolate(first)
+		first.Start()
+		check("after a restart, before any dial", false)
+		time.Sleep(5 * time.Second) // fixed wait: in fake time
+		check("after 5 s without a dial", true)
+		heal()
+		time.Sleep(15 * time.Second) // fixed wait: in fake time
+		check("when the dials resume", false)
+	})
+}
+
+func TestAddressOfARemovedMemberCanBeReused(t *testing.T) {
+	joins := false
+	firstServer(t, &joins, func(t *testing.T, c *sim.Cluster) {
+		c.Add().Start()
+		c.Add().Start()
+		c.AwaitVoters(3)
+		first, p := c.Members[0], c.Program("operator")
+		first.Wipe()
+		time.Sleep(10 * time.Second) // fixed wait: in fake time, until every member has failed to reach it
+		if _, err := rowlockv1.NewClusterServiceClient(p.Conn()).RemoveMember(t.Context(), &rowlockv1.RemoveMemberRequest{Id: first.Name}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second) // fixed wait: in fake time, for the dials of the last polls
+		before := len(c.Log())
+		first.Start()
+		time.Sleep(20 * time.Second) // fixed wait: in fake time
+		if strings.Contains(c.Log()[before:], "rejected a member connection") || !accepts(t, p, first) {
+			t.Error("the cluster still dials the address")
+		}
+
+		joins = true
+		first.Wipe()
+		first.Start()
+		c.AwaitVoters(3)
 	})
 }
 

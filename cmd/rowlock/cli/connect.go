@@ -59,6 +59,9 @@ func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 // Connection is a client with the stubs of all services.
 type Connection struct {
 	*client.Client
+	// OneAddr reports whether the user gave only one address.
+	OneAddr bool
+
 	TaskAPI     rowlockv1.TaskServiceClient
 	WorkerAPI   rowlockv1.WorkerServiceClient
 	QueueAPI    rowlockv1.QueueServiceClient
@@ -107,6 +110,7 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 	return body(ctx, &Connection{
 		Client: c, TaskAPI: rowlockv1.NewTaskServiceClient(conn), WorkerAPI: rowlockv1.NewWorkerServiceClient(conn),
 		QueueAPI: rowlockv1.NewQueueServiceClient(conn), ClusterAPI: rowlockv1.NewClusterServiceClient(conn),
+		OneAddr:     len(config.Addrs) == 1,
 		ScheduleAPI: rowlockv1.NewScheduleServiceClient(conn),
 		BatchAPI:    rowlockv1.NewBatchServiceClient(conn),
 		WorkflowAPI: rowlockv1.NewWorkflowServiceClient(conn),
