@@ -51,7 +51,11 @@ type cold struct {
 type tickRef struct {
 	schedule string // empty if there is no tick
 	nominal  Time
+	backfill bool // requires levelMixedStreaks
 }
+
+// isRun reports whether the task belongs to a schedule's run. A backfill is not a run.
+func (t tickRef) isRun() bool { return t.schedule != "" && !t.backfill }
 
 const (
 	// maxErrors is how many attempts' errors are kept.
@@ -98,6 +102,8 @@ const (
 	coldHandler
 	coldFailure
 	coldStreak
+	coldStraggler
+	coldBackfill
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -244,6 +250,12 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldStreak)
 		b = appendUint(b, uint64(c.streak.queue))
 		b = appendUint(b, c.streak.number)
+	}
+	if c.streak.straggler {
+		b = append(b, coldStraggler)
+	}
+	if c.tick.backfill {
+		b = append(b, coldBackfill)
 	}
 	if len(c.steps) > 0 {
 		b = append(b, coldSteps)
@@ -409,6 +421,10 @@ func (c *cold) readField(r *reader, tag byte) {
 			queue:  uint32(r.uintMax(maxQueueNumbers)),
 			number: r.uint(),
 		}
+	case coldStraggler:
+		c.streak.straggler = true
+	case coldBackfill:
+		c.tick.backfill = true
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:

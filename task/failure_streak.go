@@ -6,6 +6,8 @@ package task
 // Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
 // number, which invalidates all references at once.
 //
+// A straggler is a task that was already failing before the last success. One alone says nothing about its queue, so it is no streak.
+//
 // Invariant: tasks is the number of live tasks that refer to this number. If it is 0, the other fields describe tasks that are gone.
 type failureStreak struct {
 	number   uint64
@@ -13,14 +15,33 @@ type failureStreak struct {
 	since    Time // of the first failure
 	last     ID   // the task that failed last
 
-	tasks uint64 // not stored: each member counts them on loading
+	// These are not stored: each member counts them on loading.
+	tasks      uint64
+	stragglers uint64 // among the tasks
 }
 
 // streakRef identifies the streak in which a task last failed.
 type streakRef struct {
-	queue  uint32 // 0 if there is none
-	number uint64
+	queue     uint32 // 0 if there is none
+	number    uint64
+	straggler bool // requires levelMixedStreaks
 }
+
+func (f *failureStreak) add(ref streakRef) {
+	f.tasks++
+	if ref.straggler {
+		f.stragglers++
+	}
+}
+
+func (f *failureStreak) remove(ref streakRef) {
+	f.tasks--
+	if ref.straggler {
+		f.stragglers--
+	}
+}
+
+func (f *failureStreak) isLoneStraggler() bool { return f.tasks == 1 && f.stragglers == 1 }
 
 // end records a success.
 func (f *failureStreak) end() {
@@ -48,54 +69,76 @@ func (m *Machine) streakOfTask(r *record) *failureStreak {
 	return m.streakOf(m.coldOf(r).streak)
 }
 
-// extendStreak counts a failed attempt, unless the task is a schedule's, which has its own health. The caller must have added an error to
-// c, and must store c.
+// extendStreak counts a failed attempt, unless the task belongs to a schedule's run, which has its own health. The caller must have added
+// an error to c, and must store c.
 func (m *Machine) extendStreak(r *record, c *cold) {
-	if m.level < LevelFailureStreaks || r.flags&flagScheduled != 0 {
+	if m.level < LevelFailureStreaks || c.tick.isRun() {
 		return
 	}
 	q := m.queueOf(r)
 	f := &q.streak
-	if f.tasks == 0 {
-		f.failures, f.since = 0, m.now
+	ref := streakRef{queue: q.number, number: f.number}
+	if m.level >= levelMixedStreaks && c.streak.queue == q.number {
+		ref.straggler = c.streak.straggler || c.streak.number < f.number
+	}
+	// A lone straggler may have failed for hours, which must not make the first failure of a new task look like an outage.
+	if f.tasks == 0 || f.isLoneStraggler() && !ref.straggler {
+		f.failures = 0
+		f.since = m.now
 	}
 	if was := m.streakOf(c.streak); was != nil {
-		was.tasks--
+		was.remove(c.streak)
 	}
-	c.streak = streakRef{q.number, f.number}
-	f.tasks++
+	c.streak = ref
+	f.add(ref)
 	f.failures++
 	f.last = r.id
 	m.touchQueue(q)
 }
 
-// noteCompletion ends the streak of q, unless the task is the failure task of a dead letter of q. Otherwise, every dead letter with a
-// failure handler would end the streak.
+// noteCompletion ends the streak of q, unless the task says nothing about the queue's other work.
 func (m *Machine) noteCompletion(r *record, q *queue) {
 	if q.streak.failures == 0 {
 		return
 	}
-	if c := m.coldOf(r); c.failure == nil || c.failure.Queue != q.name {
+	c := m.coldOf(r)
+	switch {
+	case c.failure != nil && c.failure.Queue == q.name: // otherwise, every dead letter with a failure handler would end the streak
+	case c.tick.isRun() && m.level >= levelMixedStreaks:
+	default:
 		q.streak.end()
 	}
 }
 
 // noteRecovery ends the streak of a task that suspends while none of its steps waits for a retry. The task may not complete for weeks.
-func (m *Machine) noteRecovery(r *record) {
-	if q := m.queueOf(r); q.streak.tasks > 0 && m.streakOfTask(r) == &q.streak && len(m.activeRetries(r)) == 0 {
+func (m *Machine) noteRecovery(s slot, r *record) {
+	if r.flags&flagErrors == 0 || m.coldOf(r).streak.queue == 0 || len(m.activeRetries(r)) > 0 {
+		return
+	}
+	if q := m.queueOf(r); m.streakOfTask(r) == &q.streak {
 		q.streak.end()
 		m.touchQueue(q)
+	}
+	if m.level >= levelMixedStreaks { // if a later step fails, the task is no straggler
+		m.touch(s, r)
+		m.clearStreakRef(r)
 	}
 }
 
 // leaveStreak removes a task from its streak when an operator moves it to another queue, q.
 func (m *Machine) leaveStreak(r *record, q *queue) {
 	if f := m.streakOfTask(r); f != nil && f != &q.streak {
-		f.tasks--
-		c := m.coldOf(r)
-		c.streak = streakRef{}
-		m.setCold(r, c)
+		m.clearStreakRef(r)
 	}
+}
+
+func (m *Machine) clearStreakRef(r *record) {
+	c := m.coldOf(r)
+	if f := m.streakOf(c.streak); f != nil {
+		f.remove(c.streak)
+	}
+	c.streak = streakRef{}
+	m.setCold(r, c)
 }
 
 // loadStreakRef counts a loaded task in its streak. It returns false if the queue's record knows no such streak.
@@ -104,7 +147,7 @@ func (m *Machine) loadStreakRef(ref streakRef) bool {
 		return false
 	}
 	if f := m.streakOf(ref); f != nil {
-		f.tasks++
+		f.add(ref)
 		return true
 	}
 	return ref.queue == 0 || m.queues[ref.queue] == m.tombstone || ref.number < m.queues[ref.queue].streak.number
@@ -133,17 +176,19 @@ func (f *failureStreak) read(r *reader) {
 }
 
 // FailureStreak describes a queue's failed attempts since its last success. They include timeouts, the failures of steps and
-// quarantines, but neither the runs of schedules nor failures for which the handler has asked for a delay.
+// quarantines, but neither the runs of schedules nor failures for which the handler has asked for a delay. From feature level 11,
+// they include backfills, a run is no success either, and one task alone that was failing before the last success is no streak.
 type FailureStreak struct {
 	Failures uint64 // 0 if there is none, or if all their tasks are gone
-	Since    Time   // of the first
+	Tasks    uint64 // the live tasks that have had these failures
+	Since    Time   // of the first failure
 	Last     ID     // the task that failed last, or 0 if it is gone
 }
 
 // FailureStreak returns a queue's failures since its last success. It returns false if the feature level does not record them.
 func (m *Machine) FailureStreak(queue string) (found FailureStreak, known bool) {
-	if q, ok := m.queueNames[queue]; ok && q.streak.tasks > 0 {
-		found = FailureStreak{Failures: q.streak.failures, Since: q.streak.since}
+	if q, ok := m.queueNames[queue]; ok && q.streak.tasks > 0 && !q.streak.isLoneStraggler() {
+		found = FailureStreak{Failures: q.streak.failures, Tasks: q.streak.tasks, Since: q.streak.since}
 		if s := m.index.get(q.streak.last); s != 0 && m.streakOfTask(m.tasks.at(s)) == &q.streak {
 			found.Last = q.streak.last
 		}
@@ -154,12 +199,15 @@ func (m *Machine) FailureStreak(queue string) (found FailureStreak, known bool) 
 // failureStreaks checks the number of tasks in each queue's streak.
 func (c *checker) failureStreaks() {
 	counted := map[*failureStreak]int64{}
+	stragglers := map[*failureStreak]int64{}
 	c.each(func(_ slot, r *record) {
 		if f := c.m.streakOfTask(r); f != nil {
 			counted[f]++
+			stragglers[f] += int64(b2i(c.m.coldOf(r).streak.straggler))
 		}
 	})
 	for q := range c.m.allQueues() {
 		c.expect("failure streaks", 0, "the number of tasks of queue "+q.name, int64(q.streak.tasks), counted[&q.streak])
+		c.expect("failure streaks", 0, "the number of stragglers of queue "+q.name, int64(q.streak.stragglers), stragglers[&q.streak])
 	}
 }

@@ -1,6 +1,8 @@
 package task_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -88,7 +90,7 @@ func TestFailureStreak(t *testing.T) {
 				since := d.machine().Now()
 				d.clock += hour
 				b := end(d, plain, task.OutcomeFailPermanent, 0)
-				same(t, "streak", d.streak(), task.FailureStreak{Failures: 2, Since: since, Last: b})
+				same(t, "streak", d.streak(), task.FailureStreak{Failures: 2, Tasks: 2, Since: since, Last: b})
 				tt.then(d, a, b)
 				got := d.streak()
 				same(t, "failures", got.Failures, tt.failures)
@@ -98,6 +100,74 @@ func TestFailureStreak(t *testing.T) {
 			})
 		}
 	}
+}
+
+// play runs a script in queue q. Each word is an attempt of the named task, which fails (-) or completes (+), or the task's deletion (!).
+// The tasks "run" and "backfill" are those of schedule s.
+func (d *direct) play(script string) {
+	ids := map[string]task.ID{}
+	for word := range strings.FieldsSeq(script) {
+		name, action := word[:len(word)-1], word[len(word)-1]
+		switch {
+		case action == '!':
+			d.do(&task.Delete{IDs: []task.ID{ids[name]}})
+			continue
+		case ids[name] != 0:
+			d.do(&task.Retry{IDs: []task.ID{ids[name]}})
+		case name == "run":
+			ids[name] = d.created(&task.TriggerSchedule{Name: "s"})
+		case name == "backfill":
+			ids[name] = d.created(&task.BackfillSchedule{Name: "s", Nominals: []task.Time{start}})
+		default:
+			ids[name] = d.created(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
+		}
+		d.reload()
+		if action == '+' {
+			d.runNext("q", task.OutcomeComplete)
+		} else {
+			d.runNext("q", task.OutcomeFailPermanent)
+		}
+	}
+}
+
+func TestFailureStreakOfMixedWork(t *testing.T) {
+	type counts struct{ failures, tasks uint64 }
+	for script, atLevels10And11 := range map[string][2]counts{
+		"a- run+ a-":          {{1, 1}, {2, 1}},
+		"a- run- run- run+":   {{}, {1, 1}},
+		"backfill- backfill-": {{}, {2, 1}},
+		"backfill- run+":      {{}, {1, 1}},
+		"a- backfill+":        {{}, {}},
+		"a- b+ a- a- a-":      {{3, 1}, {}},
+		"b+ a- a- a-":         {{3, 1}, {3, 1}},
+		"a- b- c+ a- b- a-":   {{3, 2}, {3, 2}},
+		"a- b- c+ a- b- b!":   {{2, 1}, {}},
+		"a- b+ a- a- c-":      {{3, 2}, {1, 2}},
+		"a- b+ c- a- a!":      {{2, 1}, {2, 1}},
+	} {
+		for i, want := range atLevels10And11 {
+			level := uint32(10 + i)
+			t.Run(fmt.Sprint(script, "/", level), func(t *testing.T) {
+				d := newDirect(t)
+				d.do(&task.RaiseFeatureLevel{Level: level})
+				d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q"})
+				d.play(script)
+				got := d.streak()
+				same(t, "streak", counts{got.Failures, got.Tasks}, want)
+			})
+		}
+	}
+}
+
+func TestRecoveredTaskIsNoStraggler(t *testing.T) {
+	s := &stepStage{stepping: newStepping(t), leases: map[task.ID]task.Leased{}}
+	s.run([]string{
+		"level 11", "enqueue", "lease", `sleep 1 "a (retry)" for=1s`, "step 1 a error=no attempt=1 run", "suspend 1",
+		"wait 2s", "lease", `step 1 a value=ok forget=a,"a (retry)"`, "sleep 1 trial for=1s", "suspend 1",
+		"wait 2s", "lease", "step 1 b error=no attempt=1 run",
+	})
+	got, _ := s.machine().FailureStreak("q")
+	same(t, "failures", got.Failures, 1)
 }
 
 func TestFailureStreakOfSteps(t *testing.T) {

@@ -147,7 +147,7 @@ func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
 	case OutcomeLost:
 		m.loseLease(slot, rec)
 	case OutcomeSuspend:
-		m.noteRecovery(rec)
+		m.noteRecovery(slot, rec)
 		m.suspendTask(slot, rec, outcome)
 	case OutcomeCrash:
 		m.workerDied(slot, rec, m.sessions.all[rec.owner].worker, string(outcome.Data))

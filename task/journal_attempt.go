@@ -64,6 +64,7 @@ func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
 	m.countFailure(r)
 	m.failCanary(r, canaryAttemptFailed)
 	m.countInQueue(r)
+	m.tallyStepFailure(r)
 	m.touchQueue(m.queueOf(r))
 }
 

@@ -310,6 +310,10 @@ const (
 	levelFairTime uint32 = protocol.LevelFairTime
 	// levelBegunFirst introduces QueueSettings.BegunFirst; see begun_first.go.
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
+	// levelMixedStreaks: a failure streak counts backfills, and ignores the successes of runs and a lone straggler; see failure_streak.go.
+	levelMixedStreaks = level11
+	// LevelWarningAlerts: an alert can have the condition on queue warnings, which an earlier leader would drop.
+	LevelWarningAlerts = level11
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11
 	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a

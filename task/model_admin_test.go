@@ -233,6 +233,7 @@ func (m *model) moveAmong(id task.ID, to *modelQueue, before keysInUse) task.Ite
 	m.unready(t)
 	m.releaseSingleton(t, state, task.None)
 	t.State, t.OriginQueue = state, ""
+	t.leaveStreak(to)
 	m.changeQueue(t, to)
 	t.holds = held && m.mayKeepHolding(t, before)
 	m.rerank(t, task.None)

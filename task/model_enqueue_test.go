@@ -129,6 +129,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		b.members = append(b.members, t)
 		if adder := m.live[n.AddedBy.ID]; adder != nil && adder.Batch == b.ID {
 			t.Schedule, t.NominalTime = adder.Schedule, adder.NominalTime
+			t.backfilled = adder.backfilled
 		}
 	}
 	q.Enqueued++

@@ -69,6 +69,9 @@ func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.D
 	t.LostLeases = 0
 	m.queueOf(t).Failures++
 	m.addError(t, cause, text)
+	if atLeast == 0 {
+		m.noteFailure(t)
+	}
 	m.endLease(t)
 	switch {
 	case cause == task.CausePermanent:

@@ -123,7 +123,7 @@ func (m *model) makeGroup(s *modelSchedule, t modelTick) task.Item {
 		m.closeBatch(item.ID)
 	}
 	for _, x := range made {
-		m.live[x.ID].Schedule, m.live[x.ID].NominalTime = s.Name, t.nominal
+		m.setTick(m.live[x.ID], s, t)
 	}
 	return item
 }

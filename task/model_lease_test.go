@@ -241,6 +241,7 @@ func (m *model) quarantine(t *modelTask) {
 		})
 	}
 	m.endLease(t)
+	m.noteFailure(t)
 	m.toDeadLetter(t, task.ReasonPoison)
 }
 

@@ -517,7 +517,7 @@ func (m *model) makeTask(s *modelSchedule, t modelTick) task.Item {
 		return item
 	}
 	if s.Group == nil {
-		m.live[item.ID].Schedule, m.live[item.ID].NominalTime = s.Name, t.nominal
+		m.setTick(m.live[item.ID], s, t)
 	}
 	if t.origin != task.FromBackfill {
 		s.Live = append(s.Live, item.ID)
@@ -529,6 +529,12 @@ func (m *model) makeTask(s *modelSchedule, t modelTick) task.Item {
 		}
 	}
 	return item
+}
+
+func (m *model) setTick(t *modelTask, s *modelSchedule, tick modelTick) {
+	t.Schedule = s.Name
+	t.NominalTime = tick.nominal
+	t.backfilled = tick.origin == task.FromBackfill && m.level >= mixedStreaksLevel
 }
 
 func (m *model) note(s *modelSchedule, t modelTick, e task.LedgerEntry) {

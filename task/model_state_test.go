@@ -144,6 +144,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 	m.finished[t.ID] = t.Task
 	if s == task.Completed {
 		q.Completed++
+		m.noteSuccess(t)
 	} else {
 		q.Cancelled++
 	}

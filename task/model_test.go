@@ -90,6 +90,9 @@ type modelTask struct {
 	keys    modelDispatchKeys
 	holds   bool // it has started, and holds its singleton key until it ends
 
+	backfilled bool
+	streak     modelStreakRef
+
 	builtInBackoff bool // while it is scheduled, it waits for a backoff that nobody has chosen
 
 	begun    bool       // it goes before the others of its priority and key
@@ -112,6 +115,8 @@ type modelQueue struct {
 	holds      map[task.HoldTarget]task.ActiveHold
 	limits     map[string]task.KeyLimits // of the keys that have their own
 	gone       bool                      // it was deleted
+
+	streak modelStreak
 
 	earlier []task.QueueSettings // replaced since the last followRetention
 

@@ -36,6 +36,7 @@ func compare(t reporter, r *replica, m *model) {
 	compareQueues(t, r, m) // first, because it adopts the machine's history watermarks
 	compareTasks(t, r, m)
 	compareHolds(t, r, m)
+	compareStreaks(t, r, m)
 	compareSessions(t, r, m)
 	compareOperations(t, r, m)
 	compareGraphs(t, r, m)

@@ -202,7 +202,7 @@ func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 		item = m.makeGroup(s, o)
 	} else {
 		t := s.task(o)
-		item = m.acceptFor(&t, source{tick: tickRef{schedule: s.name, nominal: o.nominal}})
+		item = m.acceptFor(&t, source{tick: m.tickRefOf(s, o)})
 	}
 	if item.Code != OK {
 		return m.skip(s, o, item)
@@ -217,6 +217,10 @@ func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	m.recordTick(s, fired)
 	m.countRun(s, o)
 	return item
+}
+
+func (m *Machine) tickRefOf(s *schedule, o occurrence) tickRef {
+	return tickRef{schedule: s.name, nominal: o.nominal, backfill: o.origin == FromBackfill && m.level >= levelMixedStreaks}
 }
 
 func (m *Machine) skip(s *schedule, o occurrence, why Item) Item {

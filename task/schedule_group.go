@@ -135,7 +135,7 @@ func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
 	if res := m.checkGraph(&check, g.Tasks); res.Code != OK {
 		return refusalOf(res)
 	}
-	tick := tickRef{schedule: s.name, nominal: o.nominal}
+	tick := m.tickRefOf(s, o)
 	if g.Kind == WorkflowGroup {
 		return Item{ID: m.acceptGraph(g.Name, g.Tasks, tick).Items[0].ID, Other: uint64(WorkflowGroup)}
 	}

@@ -317,6 +317,7 @@ func (m *Machine) undoAttempt(s slot, r *record, worker string) {
 // workerDied counts a worker's death against the task that it was running.
 func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.countFailure(r)
+	m.tallyCrash(r)
 	m.leave(s, r)
 	m.confirmStepFailures(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)

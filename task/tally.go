@@ -36,6 +36,10 @@ type TallyCount struct {
 	Enqueued, Completed, DeadLettered uint64     // tasks
 	Failed                            uint64     // attempts
 	Waited, Ran                       *Durations // as in Activity; nil if there are none
+
+	FailedSteps uint64 // the part of Failed that did not end the task's attempt
+	Crashed     uint64 // attempts that counted as a worker death
+	RunTime     Timing // Ran, in the buckets of the metrics
 }
 
 // tallier counts events until they are taken.
@@ -107,6 +111,7 @@ func (m *Machine) tallyTransition(q *queue, r *record, x *extra, from, to State)
 		c.Enqueued++
 	case Running:
 		c.Ran = addDuration(c.Ran, m.now-x.started)
+		c.RunTime.add(m.now - x.started)
 	}
 	switch to {
 	case Running:
@@ -122,6 +127,20 @@ func (m *Machine) tallyTransition(q *queue, r *record, x *extra, from, to State)
 func (m *Machine) tallyFailure(q *queue, r *record) {
 	if m.events.tally != nil {
 		m.tallyCount(q, r).Failed++
+	}
+}
+
+// tallyStepFailure notes that a failure which tallyFailure counts is that of a step.
+func (m *Machine) tallyStepFailure(r *record) {
+	if m.events.tally != nil {
+		m.tallyCount(m.queueOf(r), r).FailedSteps++
+	}
+}
+
+// tallyCrash counts an attempt whose worker has died.
+func (m *Machine) tallyCrash(r *record) {
+	if m.events.tally != nil {
+		m.tallyCount(m.queueOf(r), r).Crashed++
 	}
 }
 

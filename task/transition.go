@@ -197,7 +197,7 @@ func (s *slab) deadline(rec *record) Time {
 // discard removes a task from memory.
 func (m *Machine) discard(slot slot, rec *record) {
 	if streak := m.streakOfTask(rec); streak != nil {
-		streak.tasks--
+		streak.remove(m.coldOf(rec).streak)
 	}
 	m.timers.clear(rec)
 	m.index.remove(rec.id)
