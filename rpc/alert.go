@@ -81,6 +81,7 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 	r = alert.Record{Name: req.GetName(), Format: req.GetFormat(), URL: req.GetUrl(), ChangedAt: s.now().UTC().Truncate(time.Second)}
 	r.Queues, r.FailureRate, r.Age, r.DeadLetters = req.GetQueues(), req.FailureRate, req.AgeSeconds, req.DeadLetters
 	r.Schedules, r.OmitOutput, r.Checked = req.GetSchedules(), req.GetOmitOutput(), s.now().UnixMicro()
+	r.QueueWarnings = req.GetQueueWarnings()
 	if err := s.checkSchedules(r.Schedules); err != nil {
 		return r, err
 	}
@@ -95,12 +96,14 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 		return r, fault.Invalid("format %q: want json, slack, alertmanager or pagerduty", message.Clip(r.Format))
 	case r.Format != alert.FormatJSON && r.Format != alert.FormatSlack && featureLevel(s.node) < task.LevelAlertFormats:
 		return r, raftfsm.ErrLevel
+	case r.QueueWarnings && featureLevel(s.node) < task.LevelWarningAlerts:
+		return r, raftfsm.ErrLevel
 	case len(r.Queues) > maxAlertQueues:
 		return r, fault.Invalid("queues has %d names (limit %d): use a pattern such as tenant-*", len(r.Queues), maxAlertQueues)
 	case wrong >= 0:
 		return r, fault.Invalid("queues: %q is not a queue name or a pattern such as tenant-*", message.Clip(r.Queues[wrong]))
-	case r.FailureRate == nil && r.Age == nil && r.DeadLetters == nil && len(r.Schedules) == 0:
-		return r, fault.Invalid("a condition is required: schedules, failure_rate, age_seconds or dead_letters")
+	case r.FailureRate == nil && r.Age == nil && r.DeadLetters == nil && len(r.Schedules) == 0 && !r.QueueWarnings:
+		return r, fault.Invalid("a condition is required: queue_warnings, schedules, failure_rate, age_seconds or dead_letters")
 	case r.FailureRate != nil && !(*r.FailureRate >= 0 && *r.FailureRate < 1):
 		return r, fault.Invalid("failure_rate is %g, want 0 to less than 1: 0.05 is 5 %%", *r.FailureRate)
 	case r.Age != nil && !(*r.Age >= minAlertAge && *r.Age <= maxTTL.Seconds()):
@@ -218,6 +221,9 @@ func viewAlert(r *alert.Record) *pb.Alert {
 		Name: r.Name, Queues: r.Queues, FailureRate: r.FailureRate, AgeSeconds: r.Age, DeadLetters: r.DeadLetters,
 		Format: r.Format, Webhook: r.Webhook(), ChangedAt: message.TimestampOf(r.ChangedAt), Problem: r.Problem,
 		Schedules: r.Schedules, OmitOutput: r.OmitOutput,
+	}
+	if r.QueueWarnings {
+		out.QueueWarnings = new(true)
 	}
 	if !r.SentAt.IsZero() {
 		out.SentAt = message.TimestampOf(r.SentAt)

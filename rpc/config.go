@@ -41,7 +41,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 	Gatherer   prometheus.Gatherer
 	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen, and the rest share one label. The
-	// default is 100.
+	// default is 100. It also limits the labels of schedules and kinds.
 	MetricQueues int
 	// Limits are the size limits of a request.
 	Limits message.Limits

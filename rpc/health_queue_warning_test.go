@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -59,10 +60,13 @@ func TestQueueWarnings(t *testing.T) {
 		time.Sleep(15 * time.Minute)
 		m.hasWarnings("too early for one", true, false)
 		time.Sleep(2 * time.Second)
-		if texts := m.hasWarnings("both", true, true); !strings.Contains(texts, "3 attempts") || !strings.Contains(texts, "no password") {
+		if texts := m.hasWarnings("both", true, true); !strings.Contains(texts, "3 attempts of 3 tasks") || !strings.Contains(texts, "no password") {
 			t.Errorf("got %q, want the count and the error", texts)
 		}
 		m.hasAges("both get a label", "failing", "hung", 30, 30)
+		if got := series(t, m.registry)["rowlock_queue_failing_tasks failing"]; got != 3 {
+			t.Errorf("got %v failing tasks, want 3", got)
+		}
 
 		for _, queue := range []string{"failing", "hung"} {
 			m.must(m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: queue}))
@@ -91,6 +95,52 @@ func TestQueueWarningsSurviveAFailover(t *testing.T) {
 		lead.hasAges("the new leader", "failing", "hung", 30, 30)
 		old.hasWarnings("a follower", true, true)
 		old.hasAges("a follower", "failing", "hung", -1, -1)
+	})
+}
+
+func TestAlertOnQueueWarnings(t *testing.T) {
+	all, private, without := newHook(t), newHook(t), newHook(t)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		alerts := pb.NewAlertServiceClient(m.conn)
+		for _, req := range []*pb.PutAlertRequest{
+			{Name: "all", Url: all.URL, QueueWarnings: true},
+			{Name: "private", Url: private.URL, QueueWarnings: true, Queues: []string{"failing"}, OmitOutput: true},
+			{Name: "without", Url: without.URL, Schedules: []string{"*"}},
+		} {
+			m.must(alerts.PutAlert(m.ctx(), req))
+		}
+		expect := func(h *hook, messages int, says string) {
+			t.Helper()
+			if got := h.got(); len(got) != messages || !strings.Contains(fmt.Sprint(got), says) {
+				t.Fatalf("got %v, want %d messages with %q", got, messages, says)
+			}
+		}
+		m.breakQueues()
+		time.Sleep(14 * time.Minute)
+		expect(all, 0, "")
+		time.Sleep(2 * time.Minute)
+		expect(all, 1, "Last error: no password")
+		time.Sleep(15 * time.Minute)
+		expect(all, 2, "hung: Tasks are due")
+		expect(private, 1, "failing: 3 attempts of 3 tasks")
+		expect(without, 0, "")
+		stored, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
+		m.check(err)
+		if text := fmt.Sprint(stored, private.got()); strings.Contains(text, "no password") {
+			t.Errorf("the error was stored, or sent despite omit_output: %s", text)
+		}
+
+		m.must(m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "failing"}))
+		time.Sleep(resolveDelay + time.Minute)
+		expect(private, 2, "status:resolved")
+	})
+}
+
+func TestAlertOnQueueWarningsNeedsItsLevel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withSupportedLevel(task.LevelWarningAlerts-1))
+		m.expectCall("PUT", "/v1/alerts/a", `{"queue_warnings":true}`, "feature_level")
 	})
 }
 

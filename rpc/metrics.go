@@ -24,6 +24,7 @@ type metrics struct {
 	watch  *watch.Metrics
 	budget []prometheus.Collector
 
+	kinds      *kindCollector
 	operations *operationCollector
 	schedules  *scheduleCollector
 	limits     *limitCollector
@@ -40,7 +41,7 @@ type metrics struct {
 
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
-		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
+		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration, m.kinds,
 		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.tokens, m.anonymous, m.denied, m.refused, m.alerts, m.enqueueConns,
 	)
 }
@@ -74,6 +75,7 @@ func newMetrics(c *Config, guard *access.Guard, health *diagnosis.Watch, conns f
 	return &metrics{
 		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		watch:      watch.NewMetrics(),
+		kinds:      newKindCollector(c.Node, c.MetricQueues),
 		operations: newOperationCollector(c.Node),
 		schedules:  newScheduleCollector(health, c.MetricQueues),
 		limits:     newLimitCollector(c.Node),

@@ -90,9 +90,9 @@ func (c *queueCollector) examine(samples []queueSample, now time.Time) {
 			if !ok {
 				continue
 			}
-			h := exam.QueueHealth(&q)
+			h := exam.JudgeQueue(&q)
 			s.verdicts = map[queueVerdict]int{{h.GetVerdict(), h.GetCode()}: 1}
-			s.symptoms = exam.QueueSymptoms(&q)
+			s.symptoms = exam.Symptoms(&q)
 			s.stuck = h.GetVerdict() == "stuck"
 			if h.GetVerdict() != "paused" {
 				s.dueSince = v.DueSince(s.Name)
@@ -114,7 +114,7 @@ type queueSample struct {
 	verdicts map[queueVerdict]int // the number of queues with each
 	stuck    bool
 	dueSince task.Time // 0 if no task is due
-	symptoms diagnosis.QueueSymptoms
+	symptoms diagnosis.Symptoms
 }
 
 // queueLabels bounds the size of a scrape. It gives stuck queues, those with a warning and then the busiest ones their own labels, and
@@ -143,7 +143,7 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		}
 		if q.stuck { // its alert must name it
 			n |= 1 << 63
-		} else if q.symptoms.Warns {
+		} else if q.symptoms.Warns() {
 			n |= 1 << 62
 		}
 		return n
@@ -181,8 +181,9 @@ func (o *queueSample) merge(q *queueSample) {
 		o.verdicts[verdict] += n
 	}
 	o.dueSince = earliest(o.dueSince, q.dueSince)
-	o.symptoms.FailingSince = earliest(o.symptoms.FailingSince, q.symptoms.FailingSince)
-	o.symptoms.HungSince = earliest(o.symptoms.HungSince, q.symptoms.HungSince)
+	o.symptoms.Failing.Since = earliest(o.symptoms.Failing.Since, q.symptoms.Failing.Since)
+	o.symptoms.FailingTasks += q.symptoms.FailingTasks
+	o.symptoms.Hung.Since = earliest(o.symptoms.Hung.Since, q.symptoms.Hung.Since)
 	o.symptoms.KnowsFailures = o.symptoms.KnowsFailures || q.symptoms.KnowsFailures
 	if q.Live[task.Pending] == q.Held {
 		return
@@ -198,7 +199,7 @@ func earliest(a, b task.Time) task.Time { return min(cmp.Or(a, b), cmp.Or(b, a))
 
 // queueDescs describes the metrics with a queue label.
 type queueDescs struct {
-	size, tasks, bytes, oldest, due, failing, hung, verdict, workers *prometheus.Desc
+	size, tasks, bytes, oldest, due, failing, failingTasks, hung, verdict, workers *prometheus.Desc
 
 	// These totals come from the replicated state, so they continue across leader changes.
 	enqueued, completed, failed *prometheus.Desc
@@ -220,6 +221,7 @@ func newQueueDescs() queueDescs {
 			"Held tasks and paused queues count as 0. Leader only."),
 		failing: desc("rowlock_queue_failing_seconds", "Time since the first of three or more failed attempts without a success, or 0. "+
 			"Absent below feature level 10. Leader only."),
+		failingTasks: desc("rowlock_queue_failing_tasks", "Tasks whose failures `rowlock_queue_failing_seconds` covers. Leader only."),
 		hung: desc("rowlock_queue_hung_seconds", "Time since a running task last started, reported progress or recorded a step. It is 0 "+
 			"if that is under a minute, if no task is due, or if a running task has a timeout. Leader only."),
 		verdict: desc("rowlock_queue_verdict", "1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
@@ -236,7 +238,8 @@ func newQueueDescs() queueDescs {
 
 func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
-		d.size, d.tasks, d.bytes, d.oldest, d.due, d.failing, d.hung, d.verdict, d.workers, d.enqueued, d.completed, d.failed, d.waited, d.ran,
+		d.size, d.tasks, d.bytes, d.oldest, d.due, d.failing, d.failingTasks, d.hung, d.verdict, d.workers,
+		d.enqueued, d.completed, d.failed, d.waited, d.ran,
 	} {
 		ch <- desc
 	}
@@ -259,9 +262,10 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
 	show(d.oldest, prometheus.GaugeValue, age(q.OldestAt))
 	show(d.due, prometheus.GaugeValue, age(q.dueSince))
-	show(d.hung, prometheus.GaugeValue, age(q.symptoms.HungSince))
+	show(d.hung, prometheus.GaugeValue, age(q.symptoms.Hung.Since))
 	if q.symptoms.KnowsFailures {
-		show(d.failing, prometheus.GaugeValue, age(q.symptoms.FailingSince))
+		show(d.failing, prometheus.GaugeValue, age(q.symptoms.Failing.Since))
+		show(d.failingTasks, prometheus.GaugeValue, float64(q.symptoms.FailingTasks))
 	}
 	for v, n := range q.verdicts {
 		show(d.verdict, prometheus.GaugeValue, float64(n), v.verdict, v.code)
@@ -281,15 +285,18 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 
 // histogram exports t, unless it is empty.
 func histogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, t *task.Timing, queue string) {
-	if t.Count() == 0 {
-		return
+	if t.Count() > 0 {
+		ch <- newHistogram(desc, t, queue)
 	}
+}
+
+func newHistogram(desc *prometheus.Desc, t *task.Timing, labels ...string) prometheus.Metric {
 	buckets, total := map[float64]uint64{}, uint64(0)
 	for i, limit := range task.TimingBounds() {
 		total += t.Buckets[i]
 		buckets[seconds(limit)] = total
 	}
-	ch <- prometheus.MustNewConstHistogram(desc, t.Count(), seconds(t.Sum), buckets, queue)
+	return prometheus.MustNewConstHistogram(desc, t.Count(), seconds(t.Sum), buckets, labels...)
 }
 
 func seconds(d task.Duration) float64 { return float64(d) / 1e6 }

@@ -93,7 +93,9 @@ func New(cfg Config) (*Server, error) {
 	s.backups = newBackupService(cfg.Node, cfg.Version)
 	s.activity = activity.Open(activity.Config{
 		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
+		OnCounts: s.metrics.kinds.add,
 	})
+	s.metrics.kinds.flush = s.activity.Flush
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.output.ShareBy(s.guard.Teams)
 	s.streams = stepstream.New(cfg.Node, s.watch)
@@ -104,6 +106,7 @@ func New(cfg Config) (*Server, error) {
 	s.alerts.LinkTo(cfg.DashboardURL)
 	health.Output = s.output
 	s.alerts.WatchSchedules(health)
+	s.alerts.WatchQueues(health.QueueWarnings)
 	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())

@@ -35,7 +35,7 @@ var metricSections = []struct {
 	title string
 	names *regexp.Regexp
 }{
-	{"Queues", regexp.MustCompile(`^(task_queue_size|rowlock_(queue|quota)_.*)$`)},
+	{"Queues", regexp.MustCompile(`^(task_queue_size|rowlock_(queue|kind|quota)_.*)$`)},
 	{"Tasks, workers and schedules", regexp.MustCompile(`^rowlock_(leases|worker|operations|batch|schedule|session|watch|task_waiters|dispatch)`)},
 	{"API", regexp.MustCompile(`^(rowlock_)?(api|tls)_`)},
 	{"Backups", regexp.MustCompile(`^rowlock_(backup|archive)_`)},

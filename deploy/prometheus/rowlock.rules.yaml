@@ -165,7 +165,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "All attempts of queue {{ $labels.queue }} have failed for {{ $value | humanizeDuration }}"
+          summary: >-
+            All attempts of queue {{ $labels.queue }} have failed for {{ $value | humanizeDuration }}
+            {{- with printf "max(rowlock_queue_failing_tasks{cluster=%q, namespace=%q, queue=%q})" $labels.cluster $labels.namespace $labels.queue | query }}
+            (failing tasks: {{ . | first | value | humanize }}){{ end }}
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.9.0/docs/runbook/dead-letters.md#all-attempts-of-a-queue-fail
       - alert: RowlockHandlersHung
         expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_hung_seconds[5m])) > 30 * 60

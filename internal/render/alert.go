@@ -23,6 +23,8 @@ type Alert struct {
 	Problem     string       `json:"problem,omitempty"`
 	Schedules   []string     `json:"schedules,omitempty"`
 	OmitOutput  bool         `json:"omit_output,omitempty"`
+
+	QueueWarnings bool `json:"queue_warnings,omitempty"`
 }
 
 // AlertCause is a condition for which an alert is firing.
@@ -55,6 +57,9 @@ func (a *Alert) when() string {
 	var parts []string
 	if len(a.Schedules) > 0 {
 		parts = append(parts, "schedule "+strings.Join(a.Schedules, " or ")+" is unhealthy")
+	}
+	if a.QueueWarnings {
+		parts = append(parts, "a queue has a warning")
 	}
 	if a.FailureRate != nil {
 		parts = append(parts, fmt.Sprintf("over %g %% fail", 100**a.FailureRate))

@@ -34,8 +34,28 @@ type QueueHealth struct {
 	HungWarning    string `json:"hung_warning,omitempty"`
 }
 
+// marks returns a suffix that names the warnings, such as ",failing".
+func (h QueueHealth) marks() (text string) {
+	if h.FailingWarning != "" {
+		text += ",failing"
+	}
+	if h.HungWarning != "" {
+		text += ",hung"
+	}
+	return text
+}
+
 func (h QueueHealth) table(t *Table) {
-	h.Health.table(t)
+	verdict := h.Verdict
+	switch {
+	case h.marks() == "":
+	case verdict == "ok":
+		verdict = "warning"
+	default:
+		verdict += ", with a warning"
+	}
+	t.Pair("health", verdict)
+	t.Pair("reason", h.Reason)
 	t.Pair("failing", h.FailingWarning)
 	t.Pair("hung", h.HungWarning)
 }

@@ -127,6 +127,7 @@ func Queues(now time.Time) func(*Table, []Queue) {
 			if q.Health.Verdict == "stuck" { // the other columns show the other verdicts, and 80 characters have no room for more
 				mode += ",stuck"
 			}
+			mode += q.Health.marks()
 			if q.Held != nil {
 				mode += ",holds"
 			}

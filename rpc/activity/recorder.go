@@ -39,7 +39,7 @@ type Member interface {
 	Status() raftfsm.Status
 }
 
-// Config configures a Recorder. Peers, Path and Teams are optional.
+// Config configures a Recorder. Peers, Path, Teams and OnCounts are optional.
 type Config struct {
 	Member Member
 	// Peers connects to the other members, from which gaps are filled.
@@ -47,9 +47,11 @@ type Config struct {
 	// Path is the history file.
 	Path string
 	// Teams returns the teams that share the history's limited space.
-	Teams  func() *task.Teams
-	Now    func() time.Time
-	Logger *slog.Logger
+	Teams func() *task.Teams
+	// OnCounts receives each count that the recorder takes from the state machine, once.
+	OnCounts func([]*task.TallyCount)
+	Now      func() time.Time
+	Logger   *slog.Logger
 }
 
 // Recorder keeps a member's activity history. It implements rowlock.v1.ActivityService.
@@ -144,6 +146,9 @@ func (r *Recorder) upToDate() bool {
 	return s.Serving || s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout
 }
 
+// Flush records the newest entries now, instead of within a second.
+func (r *Recorder) Flush() { r.record() }
+
 // record adds the entries that were applied since the previous call to the history, and returns the current time.
 func (r *Recorder) record() (now int64) {
 	r.mu.Lock()
@@ -155,6 +160,9 @@ func (r *Recorder) record() (now int64) {
 		m.ShareTally(teams)
 		tally = m.TakeTally()
 	})
+	if r.config.OnCounts != nil {
+		r.config.OnCounts(tally.Counts)
+	}
 	if tally.Since != r.tally.Since { // a new machine, after a start or a snapshot, does not continue the drafts of the old one
 		clear(r.drafts)
 		r.tally.Index = tally.Since

@@ -50,6 +50,9 @@ type Keeper struct {
 	// acknowledged has the names of the problems that are acknowledged.
 	acknowledged map[string]bool
 
+	queueWarnings QueueWarnings             // may be nil
+	warnings      map[string][]QueueWarning // by queue, as of the current Look
+
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
@@ -124,6 +127,7 @@ func (k *Keeper) Look(ctx context.Context) {
 		k.seen[r.Name], k.overflows[r.Name] = seen, cmp.Or(overflows[r.Name], &overflow{})
 		records = append(records, &r)
 	}
+	k.lookAtWarnings(ctx, records, queues)
 	k.resolveAbandoned(ctx, open, records, now) // first, because an alert that was created again may reopen the same incidents
 	var group sync.WaitGroup
 	for _, r := range records {
@@ -254,6 +258,9 @@ func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (fou
 		}
 		if n := q.Live[task.DeadLetter]; r.DeadLetters != nil && n > *r.DeadLetters {
 			add(DeadLetters, float64(n))
+		}
+		if r.QueueWarnings {
+			found = append(found, k.warningCauses(q.Name, now)...)
 		}
 	}
 	slices.SortStableFunc(found, func(a, b Cause) int { return strings.Compare(a.Queue, b.Queue) })

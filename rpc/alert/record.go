@@ -45,6 +45,8 @@ type Conditions struct {
 	Age         *float64 `json:"age_seconds,omitempty"`  // fires if a task that is pending or cannot reach its handler is older
 	DeadLetters *uint64  `json:"dead_letters,omitempty"` // fires if there are more dead letters
 	Schedules   []string `json:"schedules,omitempty"`    // names or patterns; fires if such a schedule is unhealthy
+
+	QueueWarnings bool `json:"queue_warnings,omitempty"` // fires if a queue's health has a warning
 }
 
 // The values of Cause.Condition.
@@ -52,6 +54,8 @@ const (
 	FailureRate = "failure_rate"
 	Age         = "age_seconds"
 	DeadLetters = "dead_letters"
+	Failing     = "failing_seconds"
+	Hung        = "hung_seconds"
 	ClockOffset = "clock_offset_seconds"
 	TimeAhead   = "time_ahead_seconds"
 	Schedule    = "schedule"
@@ -70,6 +74,7 @@ type Cause struct {
 	Since     time.Time `json:"since"`
 
 	// These describe an unhealthy schedule. Error and Output are set only in notifications. Backup and Archive have a Verdict and Reason.
+	// Failing and Hung have all but Schedule and Verdict.
 	Schedule string `json:"schedule,omitempty"`
 	Verdict  string `json:"verdict,omitempty"`
 	Reason   string `json:"reason,omitempty"`
@@ -143,6 +148,8 @@ func (c *Cause) String() string {
 	switch c.Condition {
 	case Schedule:
 		return c.scheduleText()
+	case Failing, Hung:
+		return c.warningText()
 	case Backup, Archive:
 		return c.Reason
 	case omitted:

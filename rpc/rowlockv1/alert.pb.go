@@ -46,8 +46,10 @@ type Alert struct {
 	Problem string `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Fire when a schedule that matches one of these names or patterns is unhealthy. With queues, it must also use one of them.
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
-	// Whether notifications omit the errors and output of runs.
-	OmitOutput    bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
+	// Whether notifications omit the errors and output of tasks.
+	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
+	// Fire when a queue's health has a failing_warning or a hung_warning.
+	QueueWarnings *bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3,oneof" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +175,13 @@ func (x *Alert) GetOmitOutput() bool {
 	return false
 }
 
+func (x *Alert) GetQueueWarnings() bool {
+	if x != nil && x.QueueWarnings != nil {
+		return *x.QueueWarnings
+	}
+	return false
+}
+
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -180,7 +189,7 @@ type AlertCause struct {
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, backup
 	// and archive. The condition omitted represents as many causes beyond the limit of 50 as its value says: those of one queue and error,
-	// or, without a queue, all others.
+	// or, without a queue, all others. The queue warnings are failing_seconds and hung_seconds; they have a reason.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
 	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
@@ -303,8 +312,10 @@ type PutAlertRequest struct {
 	Url string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
 	// Fire when a schedule that matches one of these names or patterns is unhealthy; * matches all. It requires feature level 6.
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
-	// By default, a notification about a schedule includes the run's last error and last lines of output. This omits them.
-	OmitOutput    bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
+	// By default, a notification about a schedule or a queue warning includes a task's last error and output. This omits them.
+	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
+	// Fire when a queue's health has a failing_warning or a hung_warning. It requires feature level 11.
+	QueueWarnings bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +409,13 @@ func (x *PutAlertRequest) GetSchedules() []string {
 func (x *PutAlertRequest) GetOmitOutput() bool {
 	if x != nil {
 		return x.OmitOutput
+	}
+	return false
+}
+
+func (x *PutAlertRequest) GetQueueWarnings() bool {
+	if x != nil {
+		return x.QueueWarnings
 	}
 	return false
 }
@@ -733,7 +751,7 @@ var File_rpc_rowlockv1_alert_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/alert.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\x86\x04\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc5\x04\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -751,10 +769,12 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\aproblem\x18\v \x01(\tR\aproblem\x12\x1c\n" +
 	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
 	"\vomit_output\x18\x15 \x01(\bR\n" +
-	"omitOutputB\x0f\n" +
+	"omitOutput\x12*\n" +
+	"\x0equeue_warnings\x18\x16 \x01(\bH\x03R\rqueueWarnings\x88\x01\x01B\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
-	"\r_dead_letters\"\x87\x02\n" +
+	"\r_dead_lettersB\x11\n" +
+	"\x0f_queue_warnings\"\x87\x02\n" +
 	"\n" +
 	"AlertCause\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
@@ -765,7 +785,7 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
 	"\atask_id\x18\x17 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06member\x18\x05 \x01(\tR\x06member\"\xce\x02\n" +
+	"\x06member\x18\x05 \x01(\tR\x06member\"\xf5\x02\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -777,7 +797,8 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\x03url\x18\a \x01(\tR\x03url\x12\x1c\n" +
 	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
 	"\vomit_output\x18\x15 \x01(\bR\n" +
-	"omitOutputB\x0f\n" +
+	"omitOutput\x12%\n" +
+	"\x0equeue_warnings\x18\x16 \x01(\bR\rqueueWarningsB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
 	"\r_dead_letters\";\n" +

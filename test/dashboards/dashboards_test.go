@@ -92,7 +92,7 @@ func TestDashboards(t *testing.T) {
 	enqueueUntil(t, c, "all rules are evaluated", p.evaluates)
 }
 
-// startCluster starts three members with a quota, and a worker that exits with the task's kind as its exit code.
+// startCluster starts three members with a quota and a schedule, and a worker that exits with the task's kind as its exit code.
 func startCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	dir := t.TempDir()
@@ -105,11 +105,13 @@ func startCluster(t *testing.T) *cluster.Cluster {
 	if err := c.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	quota := process.Options{Args: []string{"quota", "set", "mail*", "--max-memory", "64MiB", "--addr", c.AddrList()}}
-	cluster.Eventually(t, "the quota is set", func(ctx context.Context) (bool, error) {
-		code, _, stderr, err := process.Run(ctx, binary, quota)
-		return code == 0 && err == nil, errors.Join(err, errors.New(stderr))
-	})
+	for _, command := range []string{"quota set mail* --max-memory 64MiB", "schedule put digest mail --kind 0 --every 1s"} {
+		o := process.Options{Args: append(strings.Fields(command), "--addr", c.AddrList())}
+		cluster.Eventually(t, command, func(ctx context.Context) (bool, error) {
+			code, _, stderr, err := process.Run(ctx, binary, o)
+			return code == 0 && err == nil, errors.Join(err, errors.New(stderr))
+		})
+	}
 	w, err := process.Start(binary, process.Options{Args: []string{"worker", "--addr", c.AddrList(), "--queues", "mail", "--exec", "exit $ROWLOCK_KIND"}})
 	if err != nil {
 		t.Fatal(err)

@@ -183,8 +183,10 @@ var taskExamples = []example{{
 		rowlock_queue_completed_total{instance="n1", queue="idle"} 9x84`},
 }, {
 	// The leader changes after 20 minutes, and nothing is scraped for three.
-	alert: "RowlockQueueFailing", after: 17*time.Minute + 30*time.Second, says: "All attempts of queue mail have failed for 17m 30s",
+	alert: "RowlockQueueFailing", after: 17*time.Minute + 30*time.Second,
+	says: "All attempts of queue mail have failed for 17m 30s (failing tasks: 4)",
 	fires: `
+		rowlock_queue_failing_tasks{instance="n1", queue="mail"} 4x60
 		rowlock_queue_failing_seconds{instance="n1", queue="mail"} 0+30x40 stale
 		rowlock_queue_failing_seconds{instance="n2", queue="mail"} _x47 1410+30x13`,
 	quiet: []string{`rowlock_queue_failing_seconds{instance="n1", queue="mail"} 0+30x33 0x27`},

@@ -37,6 +37,13 @@ func (q *queue) set(s client.QueueSettings) {
 	q.check(err)
 }
 
+// scheduleEvery creates a schedule with the queue's name. The period must divide an hour.
+func (q *queue) scheduleEvery(period time.Duration) {
+	expression := "*/" + strconv.Itoa(int(period.Minutes())) + " * * * *"
+	_, err := q.app.Schedules().Put(q.ctx, q.name, expression, client.Raw("job", nil), client.TaskOptions(client.Queue(q.name)))
+	q.check(err)
+}
+
 // enqueue adds n tasks, whose payloads count from 0.
 func (q *queue) enqueue(n int, options ...client.Option) {
 	tasks, options := make([]client.NewTask, n), append(options, client.Queue(q.name))

@@ -37,6 +37,27 @@ var workloads = []workload{
 		q.work(1, failFirst(1000))
 		q.every(time.Hour, 1)
 	}},
+	{queue: "fails-beside-a-healthy-schedule", alert: failing, from: 20, finding: "failing", start: func(q *queue) {
+		q.work(1, failIf(func(t *worker.RawTask) bool { return t.Schedule == "" }))
+		q.scheduleEvery(10 * time.Minute)
+		q.every(time.Hour, 1)
+	}},
+	{queue: "backfill-fails", alert: failing, from: 20, finding: "failing", start: func(q *queue) {
+		began := time.Now()
+		q.work(1, failIf(func(t *worker.RawTask) bool { return t.NominalAt.Before(began) }))
+		q.scheduleEvery(10 * time.Minute)
+		_, err := q.app.Schedules().Backfill(q.ctx, q.name, client.Backfill{From: began.Add(-time.Hour)})
+		q.check(err)
+	}},
+	{queue: "ten-fail-and-a-slow-one-succeeds", alert: failing, from: 30, finding: "failing", start: func(q *queue) {
+		q.work(2, func(ctx context.Context, t *worker.RawTask) error {
+			if isFirst(t) {
+				return sleep(ctx, 2*time.Minute)
+			}
+			return errDown
+		})
+		q.enqueue(11)
+	}},
 	{queue: "every-task-gets-422", alert: failing, from: 30, finding: "failing", start: func(q *queue) {
 		q.post(q.endpoint(http.StatusUnprocessableEntity))
 		q.every(12*time.Minute, 1)
@@ -58,6 +79,13 @@ var workloads = []workload{
 	}},
 	{queue: "handlers-hang", alert: hung, from: 35, finding: "hung", start: func(q *queue) {
 		q.work(4, takes(7*day, nil))
+		q.enqueue(64)
+	}},
+	{queue: "handlers-hang-and-log", alert: hung, from: 35, finding: "hung", start: func(q *queue) {
+		q.work(4, takes(7*day, func(_ context.Context, t *worker.RawTask, _ int) error {
+			_, err := fmt.Fprintln(t.Output(), "waiting for a lock")
+			return err
+		}))
 		q.enqueue(64)
 	}},
 	{queue: "handlers-hang-on-a-batch", alert: hung, from: 35, finding: "hung", start: func(q *queue) {
@@ -85,13 +113,30 @@ var workloads = []workload{
 		q.work(1, failFirst(1))
 		q.enqueue(1)
 	}},
+	{queue: "one-bad-row-among-200", start: func(q *queue) {
+		q.work(1, failIf(isFirst))
+		q.enqueue(200)
+	}},
+	{queue: "one-bad-row-and-a-later-retry", start: func(q *queue) {
+		q.work(1, func(ctx context.Context, t *worker.RawTask) error {
+			switch {
+			case t.FairKey == "":
+				return failIf(isFirst)(ctx, t)
+			case t.Attempt == 1:
+				return errDown
+			}
+			return sleep(ctx, 10*time.Minute)
+		})
+		q.enqueue(2)
+		q.enqueue(1, client.FairKey("later"), client.Delay(20*time.Minute))
+	}},
 	{queue: "weekly-job-fails-three-times", start: func(q *queue) {
 		q.work(1, failFirst(3))
 		q.every(7*day, 1)
 	}},
 	{queue: "one-percent-fails", start: func(q *queue) {
 		q.work(100, func(ctx context.Context, t *worker.RawTask) error {
-			if string(t.Payload) == "0" {
+			if isFirst(t) {
 				return failFirst(1)(ctx, t)
 			}
 			return nil
@@ -174,6 +219,18 @@ var workloads = []workload{
 var errDown = errors.New("password authentication failed")
 
 func succeed(context.Context, *worker.RawTask) error { return nil }
+
+func isFirst(t *worker.RawTask) bool { return string(t.Payload) == "0" }
+
+// failIf returns a handler that fails all attempts of the tasks that match.
+func failIf(matches func(*worker.RawTask) bool) worker.HandlerFunc {
+	return func(_ context.Context, t *worker.RawTask) error {
+		if matches(t) {
+			return errDown
+		}
+		return nil
+	}
+}
 
 // failFirst returns a handler that fails the first n attempts of each task.
 func failFirst(n int) worker.HandlerFunc {

@@ -25,6 +25,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
     rate: toText(alert?.failure_rate, 100),
     age: toText(alert?.age_seconds, 1 / 60),
     dead: alert?.dead_letters ?? "",
+    warnings: alert?.queue_warnings ? "on" : "off",
     format: alert?.format ?? "json",
     url: "",
   });
@@ -43,6 +44,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       failure_rate: changed("rate") ? toNumber(values.rate, 1 / 100) : current?.failure_rate,
       age_seconds: changed("age") ? toNumber(values.age, 60) : current?.age_seconds,
       dead_letters: changed("dead") ? values.dead || undefined : current?.dead_letters,
+      queue_warnings: changed("warnings") ? values.warnings === "on" : current?.queue_warnings,
       format: changed("format") ? values.format : current?.format,
     });
   };
@@ -64,7 +66,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
           <input autocomplete="off" placeholder="All, or billing.*, mail" {...bind("queues")} />
         </Field>
       </div>
-      <p>The alert fires when a queue exceeds any of these limits, or a schedule is unhealthy. Set at least one.</p>
+      <p>The alert fires for any of these conditions. Set at least one.</p>
       <div class="columns">
         <Field label="Failure rate (%)" name="failure_rate" hint="Over ten minutes">
           <input type="number" min="0" max="100" step="any" {...bind("rate")} />
@@ -76,6 +78,12 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
           <input type="number" min="0" {...bind("dead")} />
         </Field>
       </div>
+      <Field label="Queue warnings" name="queue_warnings" hint="All attempts fail for 15 minutes, or handlers hang for 30">
+        <select {...bind("warnings")}>
+          <option value="off">Off</option>
+          <option value="on">On</option>
+        </select>
+      </Field>
       <Field label="Schedules" name="schedules" hint="Names or patterns; * means all">
         <input autocomplete="off" placeholder="None, or nightly-*" {...bind("schedules")} />
       </Field>

@@ -77,7 +77,9 @@ values of --format are:
 	cmd.Flags().Uint64Var(&dead, "dead-letters", 0, "fire when a queue has more than this many dead letters; 0 fires on the first")
 	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil,
 		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
-	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a scheduled run's error and last lines of output to the webhook")
+	cmd.Flags().BoolVar(&req.QueueWarnings, "queue-warnings", false,
+		"fire when all attempts of a queue fail for 15 minutes, or its handlers hang for 30")
+	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a task's error and last lines of output to the webhook")
 	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json, slack, alertmanager or pagerduty")
 	cmd.Flags().StringVar(&file, "url-file", "", "file containing the webhook URL, or - for stdin")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -96,8 +98,8 @@ values of --format are:
 		if cmd.Flags().Changed("dead-letters") {
 			req.DeadLetters = &dead
 		}
-		if req.FailureRate == nil && req.AgeSeconds == nil && req.DeadLetters == nil && len(req.Schedules) == 0 {
-			return cli.Usagef("--schedules, --failure-rate, --age or --dead-letters is required")
+		if req.FailureRate == nil && req.AgeSeconds == nil && req.DeadLetters == nil && len(req.Schedules) == 0 && !req.QueueWarnings {
+			return cli.Usagef("--queue-warnings, --schedules, --failure-rate, --age or --dead-letters is required")
 		}
 		if req.Url, err = readURL(p, file); err != nil {
 			return err
@@ -109,6 +111,9 @@ values of --format are:
 			}
 			if len(resp.GetAlert().GetSchedules()) < len(req.GetSchedules()) {
 				return cli.Exitf(cli.ExitRefused, "the alert was stored without --schedules, which this server does not support: upgrade it")
+			}
+			if req.GetQueueWarnings() && !resp.GetAlert().GetQueueWarnings() {
+				return cli.Exitf(cli.ExitRefused, "the alert was stored without --queue-warnings, which this server does not support: upgrade it")
 			}
 			a := render.NewAlert(resp.GetAlert())
 			return out.Print(a, a.Table)

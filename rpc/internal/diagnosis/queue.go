@@ -9,13 +9,15 @@ import (
 
 // QueueHealth determines whether a queue is making progress. The API, the doctor and the metrics all report this verdict.
 func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
-	h := e.judgeQueue(q)
-	e.addWarnings(q, h)
+	h := e.JudgeQueue(q)
+	s := e.Symptoms(q)
+	h.FailingWarning = s.Failing.Warning
+	h.HungWarning = s.Hung.Warning
 	return h
 }
 
-// judgeQueue returns a queue's health without its warnings.
-func (e *Examiner) judgeQueue(q *task.Queue) *pb.QueueHealth {
+// JudgeQueue returns a queue's health without its warnings.
+func (e *Examiner) JudgeQueue(q *task.Queue) *pb.QueueHealth {
 	if _, suspended := e.Suspended(); suspended {
 		return &pb.QueueHealth{Verdict: verdictPaused, Reason: "The cluster is suspended.", Code: "cluster_suspended"}
 	}

@@ -1,10 +1,13 @@
 package diagnosis
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -15,68 +18,77 @@ const (
 	hungAfter    = task.Duration(30 * time.Minute / time.Microsecond)
 )
 
-// QueueSymptoms says since when a queue has had the conditions that lead to its warnings. A time is 0 if the condition does not hold.
-type QueueSymptoms struct {
-	// FailingSince is the first of minFailures or more failures since the last success. It is valid only if KnowsFailures is set.
-	FailingSince  task.Time
-	KnowsFailures bool
-	// HungSince is when any running task last started or showed progress, if that is more than usualWait ago.
-	HungSince task.Time
-	// Warns is set if either has lasted long enough for a warning.
-	Warns bool
+// Symptom is a condition of a queue that becomes a warning if it lasts. It is the zero value if the condition does not hold.
+type Symptom struct {
+	Since   task.Time
+	Task    task.ID // the task to look at, if any
+	Warning string  // empty until the condition has lasted long enough
 }
 
-// QueueSymptoms returns the times from which the metrics count the ages of a queue's warnings.
-func (e *Examiner) QueueSymptoms(q *task.Queue) QueueSymptoms {
-	streak, known := e.failing(q)
-	quiet := e.hung(q, usualWait)
-	return QueueSymptoms{
-		FailingSince: streak.Since, KnowsFailures: known, HungSince: quiet.Since,
-		Warns: e.warnsOf(streak) || quiet.ID != 0 && e.now-quiet.Since >= hungAfter,
-	}
+// Symptoms is the source of a queue's warnings in its health, the metrics and the webhooks. They do not affect its verdict.
+type Symptoms struct {
+	Failing, Hung Symptom
+	FailingTasks  uint64
+	KnowsFailures bool // false if the feature level does not record them
 }
 
-// addWarnings adds the warnings to a queue's health. They do not affect its verdict.
-func (e *Examiner) addWarnings(q *task.Queue, h *pb.QueueHealth) {
-	if streak, _ := e.failing(q); e.warnsOf(streak) {
-		h.FailingWarning = fmt.Sprintf("%d attempts have failed in the last %s, and none has succeeded%s.",
-			streak.Failures, spanText(e.now-streak.Since), e.lastFailure(streak.Last))
+// Warns reports whether the queue has a warning.
+func (s *Symptoms) Warns() bool { return s.Failing.Warning != "" || s.Hung.Warning != "" }
+
+// Symptoms examines a queue for the conditions of its warnings.
+func (e *Examiner) Symptoms(q *task.Queue) Symptoms {
+	streak, known := e.FailureStreak(q.Name)
+	s := Symptoms{KnowsFailures: known}
+	if e.isStopped(q) {
+		return s
 	}
-	if quiet := e.hung(q, hungAfter); quiet.ID != 0 {
-		h.HungWarning = fmt.Sprintf("Tasks are due, but no running task has a timeout, and none has shown progress for %s (such as task %s). "+
-			"See 'rowlock stuck list'; if they are meant to run this long, give them a timeout or report their progress.",
-			spanText(e.now-quiet.Since), quiet.ID)
+	// Like a pause, a hold on the last task prevents the success that would end the streak.
+	if _, held := e.HoldOn(streak.Last); !held && streak.Failures >= minFailures {
+		s.Failing = e.failing(q, streak)
+		s.FailingTasks = streak.Tasks
 	}
+	if q.Live[task.Pending] > q.Held {
+		s.Hung = e.hung(q)
+	}
+	return s
 }
 
-func (e *Examiner) warnsOf(streak task.FailureStreak) bool {
-	return streak.Failures > 0 && e.now-streak.Since > failingAfter
+// failing describes a queue's failures since its last success.
+func (e *Examiner) failing(q *task.Queue, streak task.FailureStreak) Symptom {
+	s := Symptom{Since: streak.Since, Task: streak.Last}
+	if e.now-s.Since <= failingAfter {
+		return s
+	}
+	tasks := "1 task"
+	if streak.Tasks > 1 {
+		tasks = fmt.Sprint(streak.Tasks, " tasks")
+	}
+	s.Warning = fmt.Sprintf("%d attempts of %s have failed in the last %s, and none has succeeded%s.",
+		streak.Failures, tasks, spanText(e.now-s.Since), e.lastFailure(q, s.Task))
+	return s
 }
 
 // lastFailure returns a clause that names a task and its error, or "" if the task is gone.
-func (e *Examiner) lastFailure(id task.ID) string {
-	if id == 0 {
+func (e *Examiner) lastFailure(q *task.Queue, id task.ID) string {
+	switch {
+	case id == 0:
 		return ""
+	case !e.reads(q.Name):
+		return fmt.Sprintf(" (last: task %s)", id)
 	}
 	return fmt.Sprintf(" (last: task %s, %s)", id, e.FailureCause(id))
 }
 
-// failing returns a queue's failure streak if it is long enough. It omits a streak whose last task is held, because like a pause, that
-// prevents the success that would end it.
-func (e *Examiner) failing(q *task.Queue) (streak task.FailureStreak, known bool) {
-	streak, known = e.FailureStreak(q.Name)
-	if _, held := e.HoldOn(streak.Last); held || streak.Failures < minFailures || e.isStopped(q) {
-		return task.FailureStreak{}, known
+// hung describes the running tasks of a queue, if all of them have been quiet for usualWait.
+func (e *Examiner) hung(q *task.Queue) Symptom {
+	quiet := e.QuietTasks(q.Name, e.now-usualWait)
+	s := Symptom{Since: quiet.Since, Task: quiet.ID}
+	if s.Task != 0 && e.now-s.Since >= hungAfter {
+		s.Warning = fmt.Sprintf("Tasks are due, but no running task has a timeout, and none has shown progress for %s (such as task %s). "+
+			"See 'rowlock stuck list'; if they are meant to run this long, give them a timeout or report their progress.",
+			spanText(e.now-s.Since), s.Task)
 	}
-	return streak, known
-}
-
-// hung returns the running tasks of a queue if all of them have been quiet for at least d, and other tasks are due.
-func (e *Examiner) hung(q *task.Queue, d task.Duration) task.QuietTasks {
-	if q.Live[task.Pending] == q.Held || e.isStopped(q) {
-		return task.QuietTasks{}
-	}
-	return e.QuietTasks(q.Name, e.now-d)
+	return s
 }
 
 // isStopped reports whether an operator keeps all tasks of a queue from starting.
@@ -84,4 +96,31 @@ func (e *Examiner) isStopped(q *task.Queue) bool {
 	_, suspended := e.Suspended()
 	_, held := e.HoldOf(q.Name, task.HoldTarget{Scope: task.HoldQueue})
 	return suspended || held || q.Mode == task.QueuePaused
+}
+
+// QueueWarnings implements alert.QueueWarnings.
+func (w *Watch) QueueWarnings(ctx context.Context, queues []string) (map[string][]alert.QueueWarning, error) {
+	found := map[string][]alert.QueueWarning{}
+	add := func(queue, condition string, s Symptom) {
+		if s.Warning != "" {
+			found[queue] = append(found[queue], alert.QueueWarning{Condition: condition, Reason: s.Warning, Since: s.Since, Task: s.Task})
+		}
+	}
+	for batch := range slices.Chunk(queues, ExaminedAtOnce) {
+		err := w.Node.Read(ctx, true, func(v *raftfsm.View) error {
+			exam := NewExaminer(v, w.Node.Sessions(), w.Now(), func(string) bool { return false })
+			for _, name := range batch {
+				if q, ok := v.Queue(name); ok {
+					s := exam.Symptoms(&q)
+					add(name, alert.Failing, s.Failing)
+					add(name, alert.Hung, s.Hung)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
 }

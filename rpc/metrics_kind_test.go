@@ -1,0 +1,98 @@
+package rpc
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+func TestMetricsByKind(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		old := start(t, func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 2 })
+		group := growGroup(t, old, 3)
+		session := old.session("q")
+		end := func(l *pb.LeasedTask, o *pb.Outcome) {
+			o.TaskId, o.Token = l.GetId(), l.GetToken()
+			old.must(old.workers.Exchange(old.ctx(), &pb.ExchangeRequest{SessionId: session, Outcomes: []*pb.Outcome{o}}))
+		}
+		completed := &pb.Outcome{Result: &pb.Outcome_Completed{}}
+
+		old.enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
+		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}})
+		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Crashed{Crashed: "killed"}})
+		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Released{Released: true}})
+		l := old.leaseNext(session)
+		old.expectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, `"failed"`)
+		time.Sleep(3 * time.Second)
+		end(l, completed)
+		for _, kind := range []string{"", "third", otherKinds} {
+			old.enqueue(&pb.NewTask{Queue: "q", Kind: kind})
+			end(old.leaseNext(session), completed)
+		}
+
+		const mailCompleted = "rowlock_kind_attempts_total mail completed q"
+		got := series(t, old.registry)
+		for name, want := range map[string]float64{
+			mailCompleted: 1,
+			"rowlock_kind_attempts_total mail failed q":      2,
+			"rowlock_kind_attempts_total mail crashed q":     1,
+			"rowlock_kind_attempts_total mail other q":       1,
+			"rowlock_kind_attempt_seconds mail q":            4,
+			"rowlock_kind_attempts_total  completed q":       1,
+			"rowlock_kind_attempts_total _other completed q": 2,
+			"rowlock_queue_failed_attempts_total q":          2,
+			"rowlock_queue_attempt_seconds q":                7,
+		} {
+			if got[name] != want {
+				t.Errorf("%s is %v, want %v", name, got[name], want)
+			}
+		}
+		old.expectCall("GET", "/metrics", "", `rowlock_kind_attempt_seconds_sum{kind="mail",queue="q"} 3`)
+
+		lead := old.handOver(group)
+		if a, b := series(t, lead.registry)[mailCompleted], series(t, old.registry)[mailCompleted]; a != 1 || b != 0 {
+			t.Errorf("the new leader exports %v and the old one %v, want 1 and nothing", a, b)
+		}
+	})
+}
+
+func TestKindTableIsBounded(t *testing.T) {
+	table := newKindTable(defaultMetricQueues)
+	complete := func(queue, kind string, at task.Time) (named bool) {
+		c := &task.TallyCount{Queue: queue, Kind: kind, Step: at, Completed: 1}
+		c.RunTime.Buckets[0] = 1
+		table.add(c)
+		_, named = table.rows[kindLabels{queue, kind}]
+		return named
+	}
+	for i := range 1000 {
+		if named := complete("noisy", fmt.Sprint(i), 0); named != (i < defaultMetricQueues) {
+			t.Fatalf("kind %d has a label: %t", i, named)
+		}
+	}
+	if !complete("quiet", "mail", 0) {
+		t.Error("the kinds of one queue have taken all labels")
+	}
+	for i := range 1000 {
+		complete(fmt.Sprint("tenant-", i), "mail", 0)
+	}
+	var total uint64
+	for _, row := range table.rows {
+		total += row.completed
+	}
+	if len(table.rows) != 251 || total != 2001 {
+		t.Errorf("got %d rows with %d attempts, want 251 with 2001", len(table.rows), total)
+	}
+
+	complete("quiet", "mail", task.TallyStep)
+	if complete("noisy", "new", kindIdleAfter-task.TallyStep) || !complete("noisy", "new", kindIdleAfter) {
+		t.Error("want a label for a new kind as soon as others are idle, and no sooner")
+	}
+	if got := table.rows[kindLabels{"quiet", "mail"}].completed; got != 2 || len(table.namedIn) != 2 {
+		t.Errorf("got the count %d for an active kind and the queues %v, want 2 and two queues", got, table.namedIn)
+	}
+}
