@@ -4,7 +4,6 @@ import (
 	"maps"
 	"mime"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,9 +24,6 @@ type route struct {
 	writes            bool                         // whether the HTTP method is not GET
 	destructive       bool                         // whether it refuses every unknown name that has a value
 }
-
-// destructiveMethod matches the methods that would do more than was asked if they ignored a filter or a dry run.
-var destructiveMethod = regexp.MustCompile(`^(Delete|Purge|Remove|Revoke|Backfill|StartOperation)`)
 
 // declaresQuery reports whether the description puts any field in the query.
 func (rt *route) declaresQuery() bool {
@@ -73,7 +69,7 @@ var routes = sync.OnceValue(func() map[shape]map[string]*route {
 			parameter:   method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
 			body:        r.Body,
 			writes:      r.HTTPMethod != http.MethodGet,
-			destructive: destructiveMethod.MatchString(r.Method),
+			destructive: r.Destructive(),
 		}
 	}
 	return table

@@ -10,3 +10,23 @@ type Route struct {
 	Method     string
 	Body       bool // whether the fields that are not in the path are in the body instead of the query
 }
+
+// Destructive reports whether the route would do more than was asked if it ignored a filter or a
+// dry run. Such a route refuses every unknown name that has a value. The OpenAPI description does
+// not say which methods these are, so a new one must be added here.
+func (r Route) Destructive() bool {
+	switch r.Method {
+	case "BackfillSchedule",
+		"DeleteAlert",
+		"DeleteQueue",
+		"DeleteQuota",
+		"DeleteSchedule",
+		"DeleteTasks",
+		"PurgeQueue",
+		"RemoveMember",
+		"RevokeToken",
+		"StartOperation":
+		return true
+	}
+	return false
+}
