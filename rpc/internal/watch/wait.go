@@ -74,25 +74,58 @@ func (s *Service) Await(ctx context.Context, id task.ID, d time.Duration, check 
 	defer s.waiters.Release(team, 1)
 	ctx, end := s.Within(ctx)
 	defer end()
-	sub := s.dispatcher.subscribe(&task.EventFilter{IDs: map[task.ID]struct{}{id: {}}}, func(*task.Event) bool { return true })
+
+	filter := &task.EventFilter{IDs: map[task.ID]struct{}{id: {}}}
+	anyEvent := func(*task.Event) bool { return true }
+	return s.waitUntil(ctx, filter, anyEvent, d, func(why wakeup) (bool, <-chan struct{}, error) {
+		if why.timedOut {
+			return true, nil, nil
+		}
+		changed, err := check(ctx)
+		return changed == nil, changed, err
+	})
+}
+
+// wakeup says why a waiting request checks its condition.
+type wakeup struct {
+	first    bool // it has not waited yet
+	matched  bool // the last notification had an event that it wants
+	timedOut bool // this is the last check
+}
+
+// waitUntil calls check at once, after each notification of events, when the channel from its last
+// call is closed, and at the timeout. It returns check's error once check is done or the time is up.
+// It subscribes before the first check, so that no change is missed in between.
+func (s *Service) waitUntil(
+	ctx context.Context,
+	filter *task.EventFilter,
+	wants func(*task.Event) bool,
+	timeout time.Duration,
+	check func(wakeup) (done bool, changed <-chan struct{}, err error),
+) error {
+	sub := s.dispatcher.subscribe(filter, wants)
 	defer s.dispatcher.unsubscribe(sub)
 	s.metrics.waiters.Inc()
 	defer s.metrics.waiters.Dec()
-	timer := time.NewTimer(d)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
+
+	why := wakeup{first: true}
 	for {
-		changed, err := check(ctx)
-		if changed == nil {
+		done, changed, err := check(why)
+		if done || why.timedOut {
 			return err
 		}
+		why.first = false
+
 		select {
 		case <-changed:
 		case <-sub.woken:
-			s.dispatcher.collect(sub)
+			why.matched = s.dispatcher.collect(sub).matched
+		case <-timer.C:
+			why.timedOut = true
 		case <-s.dispatcher.notLeader():
 			return node.NotLeader(s.node)
-		case <-timer.C:
-			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -127,36 +160,30 @@ type awaited struct {
 	leaves task.State
 }
 
-// wait implements WaitTask. It subscribes before it first reads the task, so that no change is missed in between.
+// wait implements WaitTask.
 func (s *Service) wait(ctx context.Context, a *awaited, d time.Duration) (*pb.WaitTaskResponse, error) {
 	team := access.From(ctx).Team()
 	if !s.waiters.Take(team, 1) {
 		return s.refuseWait(ctx, a)
 	}
 	defer s.waiters.Release(team, 1)
-	sub := s.dispatcher.subscribe(&task.EventFilter{IDs: map[task.ID]struct{}{a.id: {}}, Checkpoints: a.GetCheckpoint() != ""}, a.wants)
-	defer s.dispatcher.unsubscribe(sub)
-	s.metrics.waiters.Inc()
-	defer s.metrics.waiters.Dec()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	// The first read is linearizable. Later reads follow events that this member has applied, so they can be stale reads.
-	for stale, left, over := false, false, false; ; stale = true {
-		out, err := s.read(ctx, a, stale, left)
-		if err != nil || out.GetDone() || over {
-			return out, err
-		}
-		select {
-		case <-sub.woken:
-			left = s.dispatcher.collect(sub).matched
-		case <-s.dispatcher.notLeader():
-			return nil, node.NotLeader(s.node)
-		case <-timer.C:
-			over = true
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+
+	var out *pb.WaitTaskResponse
+	check := func(why wakeup) (done bool, _ <-chan struct{}, err error) {
+		// The first read is linearizable. Later reads follow events that this member has applied.
+		stale := !why.first
+		out, err = s.read(ctx, a, stale, why.matched)
+		done = err != nil || out.GetDone()
+		return done, nil, err
 	}
+	filter := &task.EventFilter{
+		IDs:         map[task.ID]struct{}{a.id: {}},
+		Checkpoints: a.GetCheckpoint() != "",
+	}
+	if err := s.waitUntil(ctx, filter, a.wants, d, check); err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 // refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and the wait is already over, it returns
