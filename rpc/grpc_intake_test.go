@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
@@ -177,11 +179,24 @@ func TestBurstIsServedByRetries(t *testing.T) {
 		m := start(t, withRequestMemory(1<<20))
 		const clients = 32
 		request := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200<<10)}}}
+
+		// One request stays in progress until the first refusal, so the overload does not depend on scheduling.
+		wire, err := proto.Marshal(request)
+		m.check(err)
+		body := &io.LimitedReader{R: bytes.NewReader(wire), N: int64(len(wire))}
+		inProgress := m.server.budget.NewRequest()
+		m.check(inProgress.ReadSized(m.ctx(), body, nil, &pb.EnqueueRequest{}))
+		finish := sync.OnceFunc(inProgress.Release)
+		defer finish()
+
+		var refusals atomic.Int64
 		var group sync.WaitGroup
 		for range clients {
 			group.Go(func() {
 				_, err := m.tasks.Enqueue(m.life, request)
 				for err != nil && fault.Reason(status.Convert(err)) == "overloaded" {
+					refusals.Add(1)
+					finish()
 					_, err = m.tasks.Enqueue(m.life, request)
 				}
 				if err != nil {
@@ -190,6 +205,10 @@ func TestBurstIsServedByRetries(t *testing.T) {
 			})
 		}
 		group.Wait()
+
+		if refusals.Load() == 0 {
+			t.Error("no request was refused as overloaded")
+		}
 		out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q"},
 		})
