@@ -10,41 +10,64 @@ import (
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 )
 
-// A producer that enqueues often sends its small requests on an enqueue connection, which costs both sides much less than gRPC. The
-// connection is opened in the background and used only once the server has accepted it. Older servers and HTTP/2 proxies therefore
-// delay no request.
+// A producer that enqueues often sends its small requests on an enqueue connection, which costs
+// both sides much less than gRPC. The connection is opened in the background and used only once
+// the server has accepted it. Older servers and HTTP/2 proxies therefore delay no request. ADR
+// 22 has the measurements.
 
 const (
-	// frequentRequests is how many small requests, each within enqueuewire.ClientIdle of the last, justify a connection.
+	// frequentRequests is how many small requests, each within enqueuewire.ClientIdle of the
+	// last, justify a connection. With longer gaps, it would be closed as idle before its next
+	// use.
 	frequentRequests = 4
-	// After a connection has been declined or broken, requests use gRPC for a pause that doubles until a connection works again.
-	firstConnPause, longestConnPause = time.Second, 5 * time.Minute
+
+	// After a connection has been declined or broken, requests use gRPC for a pause that
+	// doubles until a connection works again. A single break costs a second of gRPC, and a
+	// proxy that always declines sees one attempt in five minutes from the tenth failure on.
+	firstConnPause   = time.Second
+	longestConnPause = 5 * time.Minute
 )
 
 // enqueueConns opens, lends and closes a producer's enqueue connection.
+//
+// Invariant: there is at most one connection. While exists is set, it is either opening, in
+// free, or lent to one request between take and put.
 type enqueueConns struct {
 	ctx     context.Context
 	pool    *pool
-	enabled bool
+	enabled bool              // false if the configuration requires gRPC
 	token   *TokenCredentials // nil without credentials
-	opening sync.WaitGroup
+	opening sync.WaitGroup    // the goroutine that runs open
 
-	mu       sync.Mutex   // guards the fields below
-	free     *enqueueConn // nil if there is none, or it is lent
-	exists   bool         // a connection is opening, free or lent
-	used     time.Time    // when the last small request ended
-	recent   int          // consecutive frequent requests
-	idle     *time.Timer  // runs closeIdle while a connection exists
-	avoided  *endpoint    // the endpoint at which a connection last failed
-	avoidEnd time.Time
-	pause    time.Duration // after the last failure; zero once a request has succeeded on a connection
+	mu sync.Mutex // guards the fields below
+
+	// The connection.
+	exists bool
+	free   *enqueueConn // nil if there is none, or it is lent
+	idle   *time.Timer  // runs closeIdle while a connection exists
+
+	// The demand for it.
+	used   time.Time // when the last small request ended
+	recent int       // consecutive frequent requests, up to frequentRequests
+
+	// The backoff after a failure.
+	avoided  *endpoint     // the endpoint at which a connection last failed
+	avoidEnd time.Time     // when that endpoint may be tried again
+	pause    time.Duration // zero once a request has succeeded on a connection
 }
 
 func newEnqueueConns(ctx context.Context, p *pool) *enqueueConns {
 	// The program's interceptors and its own credentials must see every request.
 	token, isToken := p.config.CallCredentials.(*TokenCredentials)
-	enabled := !p.config.OneShot && len(p.config.DialOptions) == 0 && (isToken || p.config.CallCredentials == nil)
-	return &enqueueConns{ctx: ctx, pool: p, enabled: enabled, token: token}
+	ownCredentials := p.config.CallCredentials != nil && !isToken
+	mayIntercept := len(p.config.DialOptions) > 0
+
+	return &enqueueConns{
+		ctx:     ctx,
+		pool:    p,
+		enabled: !p.config.OneShot && !mayIntercept && !ownCredentials,
+		token:   token,
+	}
 }
 
 // close closes the connection. The context must have been cancelled, and no connection may be lent.
@@ -57,32 +80,43 @@ func (s *enqueueConns) close() {
 	}
 }
 
-// consider records a successful gRPC request, and opens a connection if small requests are frequent.
-func (s *enqueueConns) consider(ep *endpoint, size int) {
+// consider records a successful gRPC request, and opens a connection if small requests are
+// frequent.
+func (s *enqueueConns) consider(server *endpoint, size int) {
 	if !s.enabled || size > enqueuewire.MaxTaskBytes {
 		return
 	}
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if now.Sub(s.used) >= enqueuewire.ClientIdle {
 		s.recent = 0
 	}
-	s.used, s.recent = now, min(s.recent+1, frequentRequests)
-	if s.recent < frequentRequests || s.exists || ep == s.avoided && now.Before(s.avoidEnd) {
+	s.used = now
+	s.recent = min(s.recent+1, frequentRequests)
+
+	backingOff := server == s.avoided && now.Before(s.avoidEnd)
+	if s.recent < frequentRequests || s.exists || backingOff {
 		return
 	}
-	s.exists, s.idle = true, time.AfterFunc(enqueuewire.ClientIdle, s.closeIdle)
-	s.opening.Go(func() {
-		c := &enqueueConn{pool: s.pool, endpoint: ep}
-		if guarded(func() error { return c.open(s.ctx, s.authorization) }) != nil {
-			s.put(c, errConnBroken)
-			return
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.free = c
-	})
+	s.exists = true
+	s.idle = time.AfterFunc(enqueuewire.ClientIdle, s.closeIdle)
+	s.opening.Go(func() { s.open(server) })
+}
+
+// open connects to server, and makes the connection available to take.
+func (s *enqueueConns) open(server *endpoint) {
+	conn := &enqueueConn{pool: s.pool, endpoint: server}
+	err := guarded(func() error { return conn.open(s.ctx, s.authorization) })
+	if err != nil {
+		s.put(conn, errConnBroken)
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = conn
 }
 
 // authorization returns the current value of the authorization header.
@@ -97,40 +131,58 @@ func (s *enqueueConns) authorization() (value string, err error) {
 	return value, err
 }
 
-// take lends the connection for a request of the given size, or returns nil. The caller must call put.
-func (s *enqueueConns) take(ep *endpoint, size int) *enqueueConn {
+// take lends the connection for a request of the given size, or returns nil. The caller must
+// call put.
+func (s *enqueueConns) take(server *endpoint, size int) *enqueueConn {
 	if !s.enabled || size > enqueuewire.MaxTaskBytes {
 		return nil
 	}
+
 	s.mu.Lock()
-	c := s.free
+	conn := s.free
 	s.free = nil
 	s.mu.Unlock()
-	if c == nil {
+	if conn == nil {
 		return nil
 	}
-	// Nothing reads from a free connection, but gRPC notices when the server goes away. A request that is not sent has a known outcome.
-	alive := c.endpoint == ep && ep.conn.GetState() == connectivity.Ready && ep.route.Load() == c.route && c.wait.ctx.Err() == nil
-	if authorization, err := s.authorization(); !alive || err != nil || authorization != c.authorization {
-		s.put(c, errConnEnded)
+
+	// Nothing reads from a free connection, but gRPC notices when the server goes away. Check
+	// that first, because a request that is not sent has a known outcome.
+	alive := conn.endpoint == server &&
+		server.conn.GetState() == connectivity.Ready &&
+		server.route.Load() == conn.route &&
+		conn.wait.ctx.Err() == nil
+
+	// A connection sends its token only when it opens, so a rotated token needs a new one.
+	authorization, err := s.authorization()
+	sameToken := err == nil && authorization == conn.authorization
+
+	if !alive || !sameToken {
+		s.put(conn, errConnEnded)
 		return nil
 	}
-	return c
+	return conn
 }
 
-// put takes a connection back after a request that ended with e.
-func (s *enqueueConns) put(c *enqueueConn, e *Error) {
+// put takes a connection back after a request, with the request's error if it failed.
+func (s *enqueueConns) put(conn *enqueueConn, failure *Error) {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e == nil || e == c.refusal {
-		s.free, s.used, s.pause = c, now, 0
+
+	responded := failure == nil || failure == conn.refusal
+	if responded {
+		s.free = conn
+		s.used = now
+		s.pause = 0
 		return
 	}
-	s.discard(c)
-	if e == errConnBroken {
+
+	s.discard(conn)
+	if failure == errConnBroken {
 		s.pause = min(max(firstConnPause, 2*s.pause), longestConnPause)
-		s.avoided, s.avoidEnd = c.endpoint, now.Add(s.pause)
+		s.avoided = conn.endpoint
+		s.avoidEnd = now.Add(s.pause)
 	}
 }
 
@@ -138,17 +190,21 @@ func (s *enqueueConns) put(c *enqueueConn, e *Error) {
 func (s *enqueueConns) discard(c *enqueueConn) {
 	c.close()
 	s.idle.Stop()
-	s.free, s.exists = nil, false
+	s.free = nil
+	s.exists = false
 }
 
 // closeIdle closes a connection that is no longer used.
 func (s *enqueueConns) closeIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch left := enqueuewire.ClientIdle - time.Since(s.used); {
+
+	left := enqueuewire.ClientIdle - time.Since(s.used)
+	switch {
 	case s.free != nil && left <= 0:
 		s.discard(s.free)
 	case s.exists:
+		// A lent connection may be overdue. The minimum keeps the timer from spinning.
 		s.idle.Reset(max(left, time.Second))
 	}
 }

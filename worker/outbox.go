@@ -1,88 +1,134 @@
 package worker
 
 import (
+	"encoding/binary"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// The approximate size limits of one message.
+// The limits on the outcomes in one message and, separately, on its progress reports.
 const (
+	// maxMessageItems is as many outcomes as the server proposes in one command.
 	maxMessageItems = 2_000
+
+	// maxMessageBytes may be exceeded by the last item. Even if that is a result of 1 MiB, both
+	// lists together stay below the 5 MiB that the server accepts.
 	maxMessageBytes = 1 << 20
 )
 
-// outbox holds the items that are waiting to be sent. It is guarded by leaseTable.mu.
+// outbox holds the items that are waiting to be sent on the current stream. It is guarded by
+// leaseTable.mu.
+//
+// Invariant: sending an outcome removes its lease from the outbox, but not from the table. If
+// the stream breaks before the server has responded, reattach queues the outcome again.
 type outbox struct {
-	outcomes     []*lease
-	begun        []*lease // leases whose start has not been reported yet
-	progressed   []*lease
-	sentCapacity int // the capacity last sent on this stream, or -1
+	outcomes   []*lease // leases whose attempt has ended
+	begun      []*lease // leases whose start has not been reported yet
+	progressed []*lease // leases with a new progress report
 
-	sentPause pauseCause // the cause last sent on this stream
+	// The server remembers these values, so only changes are sent.
+	sentCapacity int        // the capacity last sent on this stream, or -1
+	sentPause    pauseCause // the cause last sent on this stream
 }
 
-// fill moves pending items into m, and reports whether there are any. It reuses m's slices, so the previous message must have been sent.
-func (lt *leaseTable) fill(m *rowlockv1.WorkRequest) bool {
-	m.Outcomes, m.Started, m.Progress, m.Capacity = m.Outcomes[:0], m.Started[:0], m.Progress[:0], nil
+// fill moves pending items into req, and reports whether there are any. It reuses req's slices,
+// so the previous message must have been sent.
+func (lt *leaseTable) fill(req *rowlockv1.WorkRequest) bool {
+	req.Outcomes = req.Outcomes[:0]
+	req.Started = req.Started[:0]
+	req.Progress = req.Progress[:0]
+	req.Capacity = nil
+	req.PausedReason = nil
+	req.PausedByLimit = false
+
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	lt.fillOutcomes(m)
+
+	lt.fillOutcomes(req)
+	lt.fillStarted(req)
+	lt.fillProgress(req)
+	if capacity := lt.capacity(); capacity != lt.out.sentCapacity {
+		lt.out.sentCapacity = capacity
+		req.Capacity = proto.Uint32(uint32(capacity))
+	}
+	if cause := lt.pause.pauseCause; cause != lt.out.sentPause {
+		lt.out.sentPause = cause
+		req.PausedReason = proto.String(cause.reason)
+		req.PausedByLimit = cause.byLimit
+	}
+
+	items := len(req.Outcomes) + len(req.Started) + len(req.Progress)
+	return items > 0 || req.Capacity != nil || req.PausedReason != nil
+}
+
+// fillOutcomes moves as many outcomes into req as fit. The caller holds mu.
+func (lt *leaseTable) fillOutcomes(req *rowlockv1.WorkRequest) {
+	var taken, bytes int
+	for _, l := range lt.out.outcomes {
+		if taken >= maxMessageItems || bytes >= maxMessageBytes {
+			break
+		}
+		req.Outcomes = append(req.Outcomes, &l.outcome)
+		bytes += outcomeBytes(&l.outcome)
+		taken++
+	}
+	lt.out.outcomes = lt.rest(lt.out.outcomes, taken)
+}
+
+// outcomeBytes estimates the encoded size of an outcome from its fields of variable length.
+func outcomeBytes(outcome *rowlockv1.Outcome) int {
+	bytes := len(outcome.GetCompleted())
+	bytes += len(outcome.GetFailed().GetMessage())
+	bytes += len(outcome.GetSuspended().GetEntries()) * binary.MaxVarintLen32
+	bytes += len(outcome.GetHoldKey().GetReason())
+	for _, name := range outcome.GetMissedSteps() {
+		bytes += len(name)
+	}
+	return bytes
+}
+
+// fillStarted adds the tokens of the attempts that have started and are still running. The
+// caller holds mu.
+func (lt *leaseTable) fillStarted(req *rowlockv1.WorkRequest) {
 	for _, l := range lt.out.begun {
-		if l.state == leaseRunning && !l.started {
-			l.started = true
-			m.Started = append(m.Started, l.given.GetToken())
-			if l.unconfirmed {
-				lt.confirm.unsent = append(lt.confirm.unsent, l)
-			}
+		if l.state != leaseRunning || l.started {
+			continue
+		}
+		l.started = true
+		req.Started = append(req.Started, l.given.GetToken())
+		if l.unconfirmed {
+			lt.confirm.unsent = append(lt.confirm.unsent, l)
 		}
 	}
 	lt.out.begun = emptied(lt.out.begun)
-	lt.fillProgress(m)
-	if c := lt.capacity(); c != lt.out.sentCapacity {
-		lt.out.sentCapacity = c
-		m.Capacity = proto.Uint32(uint32(c))
-	}
-	m.PausedReason, m.PausedByLimit = nil, false
-	if cause := lt.pause.pauseCause; cause != lt.out.sentPause {
-		lt.out.sentPause = cause
-		m.PausedReason, m.PausedByLimit = proto.String(cause.reason), cause.byLimit
-	}
-	return m.Capacity != nil || m.PausedReason != nil || len(m.Outcomes)+len(m.Started)+len(m.Progress) > 0
 }
 
-// fillOutcomes moves as many outcomes into m as fit. The caller holds mu.
-func (lt *leaseTable) fillOutcomes(m *rowlockv1.WorkRequest) {
-	bytes, n := 0, 0
-	for ; n < len(lt.out.outcomes) && n < maxMessageItems && bytes < maxMessageBytes; n++ {
-		l := lt.out.outcomes[n]
-		m.Outcomes = append(m.Outcomes, &l.outcome)
-		bytes += len(l.outcome.GetCompleted()) + len(l.outcome.GetFailed().GetMessage()) + 5*len(l.outcome.GetSuspended().GetEntries())
-		bytes += len(l.outcome.GetHoldKey().GetReason())
-		for _, name := range l.outcome.GetMissedSteps() {
-			bytes += len(name)
+// fillProgress moves as many progress reports into req as fit. The caller holds mu.
+func (lt *leaseTable) fillProgress(req *rowlockv1.WorkRequest) {
+	var taken, bytes int
+	for _, l := range lt.out.progressed {
+		if taken >= maxMessageItems || bytes >= maxMessageBytes {
+			break
 		}
-	}
-	lt.out.outcomes = lt.rest(lt.out.outcomes, n)
-}
-
-// fillProgress moves as many progress reports into m as fit. The caller holds mu.
-func (lt *leaseTable) fillProgress(m *rowlockv1.WorkRequest) {
-	bytes, n := 0, 0
-	for ; n < len(lt.out.progressed) && n < maxMessageItems && bytes < maxMessageBytes; n++ {
-		l := lt.out.progressed[n]
 		if l.state == leaseRunning && l.progress {
-			m.Progress = append(m.Progress, &rowlockv1.LeaseProgress{
-				TaskId: l.given.GetId(), Token: l.given.GetToken(), Percent: l.percent, Message: l.message,
+			req.Progress = append(req.Progress, &rowlockv1.LeaseProgress{
+				TaskId:  l.given.GetId(),
+				Token:   l.given.GetToken(),
+				Percent: l.percent,
+				Message: l.message,
 			})
 			bytes += len(l.message)
 		}
 		l.progress = false
+		taken++
 	}
-	lt.out.progressed = lt.rest(lt.out.progressed, n)
+	lt.out.progressed = lt.rest(lt.out.progressed, taken)
 }
 
-// rest removes the first n leases from list, and wakes the sender if any remain. The caller holds mu.
+// rest removes the first n leases from list, and wakes the sender if any remain. The caller
+// holds mu.
 func (lt *leaseTable) rest(list []*lease, n int) []*lease {
 	left := copy(list, list[n:])
 	clear(list[left:])
@@ -98,23 +144,28 @@ func emptied(s []*lease) []*lease {
 	return s[:0]
 }
 
-// capacity returns the number of leases that the worker can hold. A handler whose lease is gone still occupies its slot. The caller holds
-// mu.
+// capacity returns the number of leases that the worker can hold. The caller holds mu.
 func (lt *leaseTable) capacity() int {
 	if lt.drained {
 		return 0
 	}
-	n := lt.pace.slots - lt.counts.stray + lt.pace.steadyPrefetch()
-	if lt.remaining >= 0 {
-		n = min(n, lt.counts.busy-lt.counts.stray+lt.remaining)
+
+	// A stray handler has lost its lease, but still occupies its slot.
+	slots := lt.pace.slots - lt.counts.stray
+	running := lt.counts.busy - lt.counts.stray
+
+	capacity := slots + lt.pace.steadyPrefetch()
+	if lt.remaining >= 0 { // Config.MaxTasks is set
+		capacity = min(capacity, running+lt.remaining)
 	}
-	return lt.pause.limit(n, lt.counts.busy-lt.counts.stray)
+	return lt.pause.limit(capacity, running)
 }
 
 // list returns the digest of all leases and their list.
 func (lt *leaseTable) list() (uint64, []*rowlockv1.HeldLease) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
+
 	held := make([]*rowlockv1.HeldLease, 0, len(lt.leases))
 	for _, l := range lt.sorted() {
 		held = append(held, l.held())
@@ -129,14 +180,19 @@ func (lt *leaseTable) sum() uint64 {
 	return lt.digest
 }
 
-// reattach prepares the table for a new stream, on which all unacknowledged items are sent again. If the session is fresh, the leases that
-// have no outcome are lost.
+// reattach prepares the table for a new stream, on which all unacknowledged items are sent
+// again. If the session is fresh, the leases that have no outcome are lost.
 func (lt *leaseTable) reattach(fresh bool) {
 	lt.mu.Lock()
 	defer lt.unlock()
-	lt.out.outcomes, lt.out.begun, lt.out.sentCapacity = emptied(lt.out.outcomes), emptied(lt.out.begun), -1
+
+	lt.out.outcomes = emptied(lt.out.outcomes)
+	lt.out.begun = emptied(lt.out.begun)
+	lt.out.sentCapacity = -1
 	lt.out.sentPause = pauseCause{}
-	lt.confirm.unsent, lt.confirm.pending = nil, nil
+	lt.confirm.unsent = nil
+	lt.confirm.pending = nil
+
 	lost := 0
 	for _, l := range lt.sorted() {
 		switch {
@@ -153,25 +209,33 @@ func (lt *leaseTable) reattach(fresh bool) {
 			lt.out.begun = append(lt.out.begun, l)
 		}
 	}
+
 	if lost > 0 {
-		lt.logLater(func() { lt.logger.Warn("the session expired, and its leases were lost", "leases", lost) })
+		lt.logLater(func() {
+			lt.logger.Warn("the session expired, and its leases were lost", "leases", lost)
+		})
 	}
 	lt.wakeSender()
 }
 
-// expire cancels all handlers and releases the prefetched tasks, because the session TTL has passed without a response from the servers.
-// The servers may still consider the session alive, so the leases stay in the table until they respond.
+// expire cancels all handlers and releases the prefetched tasks, because the session TTL has
+// passed without a response from the servers. The servers may still consider the session alive,
+// so the leases stay in the table until they respond.
 func (lt *leaseTable) expire() {
 	lt.mu.Lock()
 	defer lt.unlock()
 	if len(lt.leases) == 0 {
 		return
 	}
-	running, waiting := lt.counts.busy, lt.queue.len()
+
+	running := lt.counts.busy
+	waiting := lt.queue.len()
 	lt.logLater(func() {
-		lt.logger.Warn("no heartbeat was acknowledged within the session TTL; treating the leases as lost",
+		lt.logger.Warn(
+			"no heartbeat was acknowledged within the session TTL; treating the leases as lost",
 			"running", running, "waiting", waiting)
 	})
+
 	lt.releaseQueued()
 	for _, l := range lt.leases {
 		if l.state == leaseRunning && !l.journal.OutlivesSession.Load() {
@@ -185,7 +249,8 @@ func (lt *leaseTable) expire() {
 // releaseQueued releases the tasks that are waiting for a handler. The caller holds mu.
 func (lt *leaseTable) releaseQueued() {
 	for lt.queue.len() > 0 {
-		if l := lt.queue.pop(); l.state == leaseQueued {
+		l := lt.queue.pop()
+		if l.state == leaseQueued {
 			lt.stats.Released++
 			lt.releaseUnstarted(l)
 		}

@@ -17,6 +17,7 @@ import (
 
 // Worker leases tasks from the servers and runs their handlers.
 type Worker struct {
+	// Set before Run, and not replaced afterwards.
 	config       Config
 	service      rowlockv1.WorkerServiceClient
 	handlers     handlers
@@ -27,19 +28,23 @@ type Worker struct {
 	outputSender *outputSender // nil if Config.NoOutput is set
 	streamSender *streamSender
 
-	ran       atomic.Bool
-	table     *leaseTable
-	deadline  sessionDeadline
-	wake      chan struct{} // signalled when there is something to send
-	welcomed  chan struct{} // signalled when a Welcome has changed the session deadline
+	// The session. The link adds leases to the table, and the handler goroutines take them from
+	// it and put their outcomes back.
+	session  atomic.Uint64 // 0 until the first Welcome
+	deadline sessionDeadline
+	table    *leaseTable
+	pool     sync.WaitGroup // the handler goroutines
+	wake     chan struct{}  // signalled when there is something to send
+	welcomed chan struct{}  // signalled when a Welcome has changed the session deadline
+
+	// The life cycle. Invariant: each step happens at most once, so a Worker cannot be restarted.
+	ran       atomic.Bool   // Run has been called
 	ready     chan struct{} // closed when the first session opens
 	readyOnce sync.Once     // closes ready
-	leave     chan struct{} // closed to make the link say goodbye
 	drained   chan struct{} // closed when an operator drains the worker
 	drainOnce sync.Once     // closes drained
-	done      chan string   // receives the reason that the worker stops itself; buffered for every reason
-	session   atomic.Uint64
-	pool      sync.WaitGroup
+	done      chan string   // receives the reason that the worker stops itself; never blocks
+	leave     chan struct{} // closed to make the link say goodbye
 }
 
 // New returns a Worker. Register handlers, then call Run.
@@ -48,6 +53,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w := &Worker{
 		config:   config,
 		deadline: sessionDeadline{now: config.Clock},
@@ -60,7 +66,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		ready:    make(chan struct{}),
 		leave:    make(chan struct{}),
 		drained:  make(chan struct{}),
-		done:     make(chan string, 2),
+		done:     make(chan string, 2), // one for MaxTasks and one for UntilEmpty
 	}
 	w.journalCache = journal.NewCache(journal.CacheBytes)
 	w.outputSender = newOutputSender(config, rowlockv1.NewOutputServiceClient(c.Conn()))
@@ -85,46 +91,41 @@ func (w *Worker) isReady() bool {
 // Name returns the worker_id shown to operators.
 func (w *Worker) Name() string { return w.config.Name }
 
-// Run leases and runs tasks until ctx is done, then shuts down gracefully. It stops leasing, releases prefetched tasks, and lets running
-// handlers continue for the grace period. It then cancels them with ErrShutdown and releases their tasks without counting attempts. It
-// returns nil once every outcome is durable.
+// Run leases and runs tasks until ctx is done, then shuts down gracefully. It stops leasing,
+// releases prefetched tasks, and lets running handlers continue for the grace period. It then
+// cancels them with ErrShutdown and releases their tasks without counting attempts. It returns
+// nil once every outcome is durable.
 //
 // Run returns an error immediately if the servers refuse the Worker. It can be called only once.
 //
-// With Config.UntilEmpty or Config.MaxTasks, Run also returns when the condition is met and all started tasks are done.
+// With Config.UntilEmpty or Config.MaxTasks, Run also returns when the condition is met and all
+// started tasks are done.
 //
-// If an operator drains the Worker, Run shuts down in the same way, but lets running handlers continue until ctx is done, and returns
-// ErrDrained. If too many handlers ignore their timeout, Run stops and returns ErrStuck.
+// If an operator drains the Worker, Run shuts down in the same way, but lets running handlers
+// continue until ctx is done, and returns ErrDrained. If too many handlers ignore their
+// timeout, Run stops and returns ErrStuck.
 func (w *Worker) Run(ctx context.Context) error {
 	if err := cmp.Or(w.handlers.check(), w.checkFailureHandlers()); err != nil {
 		return err
 	}
-	if w.ran.Swap(true) {
+	alreadyRan := w.ran.Swap(true)
+	if alreadyRan {
 		return errors.New("worker: Run was already called")
 	}
+
+	// The shutdown begins when stopping is done. The handlers and the link must continue
+	// through the grace period, so they derive from base instead.
 	base := context.WithoutCancel(ctx)
-	handlers := w.handlers.wrap(w.middleware).wrap([]Middleware{w.fetchParents, w.coder.wrap})
 	stopping, stopFor := context.WithCancelCause(ctx)
 	stop := func() { stopFor(nil) }
 	defer stop()
-	w.table.overrun = func() { stopFor(ErrStuck) }
-	w.table.replace = func() { w.pool.Go(func() { w.work(base, handlers) }) }
-	for range w.config.Concurrency {
-		w.table.replace()
-	}
-	linked, unlink := context.WithCancel(base)
-	var background sync.WaitGroup
-	background.Go(func() { w.monitorSession(linked) })
-	background.Go(func() { w.streamSender.run(linked) })
-	if w.outputSender != nil {
-		background.Go(func() { w.outputSender.run(linked) })
-	}
-	refused := make(chan error, 1)
-	background.Go(func() {
-		refused <- w.link().run(linked)
-		w.table.markDisconnected()
-	})
 
+	w.table.overrun = func() { stopFor(ErrStuck) }
+	w.startHandlers(base)
+
+	var background sync.WaitGroup
+	linked, unlink := context.WithCancel(base)
+	linkEnded := w.startLink(linked, &background)
 	background.Go(func() { w.finishWhenDrained(stopping, stop) })
 	if w.config.UntilEmpty {
 		background.Go(func() { w.finishWhenEmpty(stopping) })
@@ -133,28 +134,20 @@ func (w *Worker) Run(ctx context.Context) error {
 	var err error
 	select {
 	case <-stopping.Done():
-		err = w.drain()
-		close(w.leave)
-		if !w.isReady() {
-			unlink() // there is no session to close
-		}
-		select {
-		case end := <-refused:
-			err = errors.Join(err, end)
-		case <-time.After(leaveTime):
-		}
-	case err = <-refused:
-		w.table.drain()
-		w.table.cancelAll(ErrShutdown)
-		w.table.await(stopTime, func() bool { return w.table.counts.busy == 0 })
+		err = w.stopGracefully(unlink, linkEnded)
+	case err = <-linkEnded:
+		w.stopAtOnce()
 	}
+
 	stop()
 	unlink()
 	background.Wait()
-	if w.table.close() {
+	handlersReturned := w.table.close()
+	if handlersReturned {
 		w.pool.Wait()
 	}
 	w.journals.Close()
+
 	if errors.Is(context.Cause(stopping), ErrStuck) {
 		err = errors.Join(ErrStuck, err)
 	}
@@ -162,6 +155,61 @@ func (w *Worker) Run(ctx context.Context) error {
 		err = errors.Join(ErrDrained, err)
 	}
 	return err
+}
+
+// startHandlers starts the handler goroutines, and lets the table replace one that is stuck.
+func (w *Worker) startHandlers(base context.Context) {
+	handlers := w.handlers.wrap(w.middleware)
+	handlers = handlers.wrap([]Middleware{w.fetchParents, w.coder.wrap})
+
+	startOne := func() {
+		w.pool.Go(func() { w.work(base, handlers) })
+	}
+	w.table.replace = startOne
+	for range w.config.Concurrency {
+		startOne()
+	}
+}
+
+// startLink starts the goroutines that keep the session and talk to the servers until ctx is
+// done. The returned channel receives the result of link.run.
+func (w *Worker) startLink(ctx context.Context, background *sync.WaitGroup) <-chan error {
+	background.Go(func() { w.monitorSession(ctx) })
+	background.Go(func() { w.streamSender.run(ctx) })
+	if w.outputSender != nil {
+		background.Go(func() { w.outputSender.run(ctx) })
+	}
+
+	ended := make(chan error, 1)
+	background.Go(func() {
+		ended <- w.link().run(ctx)
+		w.table.markDisconnected()
+	})
+	return ended
+}
+
+// stopGracefully drains the worker, and then gives the link leaveTime to close the session.
+func (w *Worker) stopGracefully(unlink context.CancelFunc, linkEnded <-chan error) error {
+	drainErr := w.drain()
+
+	close(w.leave)
+	if !w.isReady() {
+		unlink() // there is no session to close
+	}
+	select {
+	case linkErr := <-linkEnded:
+		return errors.Join(drainErr, linkErr)
+	case <-time.After(leaveTime):
+		return drainErr
+	}
+}
+
+// stopAtOnce cancels the handlers after the link has ended. There is no grace period, because
+// their outcomes can no longer be sent.
+func (w *Worker) stopAtOnce() {
+	w.table.drain()
+	w.table.cancelAll(ErrShutdown)
+	w.table.await(stopTime, func() bool { return w.table.counts.busy == 0 })
 }
 
 // link creates the link that keeps the worker connected.
@@ -189,48 +237,69 @@ func (w *Worker) welcome(session uint64) {
 	}
 }
 
-// work is the loop of a handler goroutine. It runs one task at a time until the lease table is closed.
+// work is the loop of a handler goroutine. It runs one task at a time until the lease table is
+// closed.
 func (w *Worker) work(base context.Context, handlers handlers) {
-	var l *lease
 	goroutine := journal.CurrentGoroutine()
+
+	var current *lease
 	defer func() {
-		if l != nil && !l.stuck { // a handler called runtime.Goexit, so start a replacement
+		// If neither return below was reached, a handler has called runtime.Goexit. Start a
+		// replacement.
+		if current != nil && !current.stuck {
 			w.pool.Go(func() { w.work(base, handlers) })
 		}
 	}()
-	for l == nil || !l.stuck { // stuck no longer changes once the attempt has ended
+
+	for {
 		ctx, cancel := context.WithCancelCause(base)
-		if l = w.table.take(cancel); l == nil {
+		current = w.table.take(cancel)
+		if current == nil {
 			cancel(nil)
 			return
 		}
-		l.goroutine = goroutine
-		w.attempt(ctx, cancel, handlers.of(l.task.Kind), l)
+
+		current.goroutine = goroutine
+		w.attempt(ctx, cancel, handlers.of(current.task.Kind), current)
+
+		// A stuck handler has lost its slot. The field needs no lock here, because it no longer
+		// changes once the attempt has ended.
+		if current.stuck {
+			return
+		}
 	}
 }
 
 // attempt runs a task and records its outcome.
-func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, handler HandlerFunc, l *lease) {
+func (w *Worker) attempt(
+	ctx context.Context, cancel context.CancelCauseFunc, handler HandlerFunc, l *lease,
+) {
 	l.awaitConfirmation(ctx)
+
 	begin := time.Now()
 	outcome := Outcome{Kind: Failed, Err: errExited} // the outcome if the handler does not return
 	defer func() {
 		cancel(nil)
 		w.table.finish(l, outcome, time.Since(begin))
 	}()
+
 	w.checkLeases() // the machine may have been suspended since the task arrived
 	if ctx.Err() != nil {
 		outcome = Outcome{Kind: Released}
 		return
 	}
+
 	if l.task.Timeout > 0 {
 		var stop func()
 		ctx, stop = w.enforceTimeout(ctx, l)
 		defer stop()
 	}
-	defer w.attachOutput(l)()
+	detachOutput := w.attachOutput(l)
+	defer detachOutput()
+
 	l.ran.Store(true)
-	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).detached()
+	handlerCtx := w.handlerContext(ctx, cancel, l)
+	outcome = try(handlerCtx, handler, &l.task).detached()
 	if outcome.Kind == Completed || outcome.Kind == FailedForGood {
 		l.journal.Uncache()
 	}
@@ -241,6 +310,7 @@ func sortedKeys(m map[string]int) []string { return slices.Sorted(maps.Keys(m)) 
 
 // Stats holds a Worker's counters since it was created.
 type Stats struct {
+	// Completed, Failed and Snoozed count the attempts with those outcomes.
 	Completed uint64
 	Failed    uint64
 	Snoozed   uint64
@@ -250,14 +320,20 @@ type Stats struct {
 	Released uint64
 	// Refused counts outcomes that were rejected because the lease was already lost.
 	Refused uint64
-	// Lost counts leases that were revoked while the task was running or prefetched, or abandoned because the servers did not respond.
+	// Lost counts leases that were revoked while the task was running or prefetched, or
+	// abandoned because the servers did not respond.
 	Lost uint64
 	// Connects counts the streams opened.
 	Connects uint64
-	// Running and Waiting are the current numbers of running and prefetched tasks. Unacknowledged is the number of finished tasks whose
-	// outcome is not yet known to be durable.
-	Running, Waiting, Unacknowledged int
-	// Stuck is the number of handlers that are ignoring their timeout. They do not count as Running.
+
+	// Running is the current number of running tasks.
+	Running int
+	// Waiting is the current number of prefetched tasks.
+	Waiting int
+	// Unacknowledged is the number of finished tasks whose outcome is not yet known to be durable.
+	Unacknowledged int
+	// Stuck is the number of handlers that are ignoring their timeout. They do not count as
+	// Running.
 	Stuck int
 	// Paused reports whether a handler has paused leasing with RawTask.PauseWorker.
 	Paused bool
@@ -266,14 +342,20 @@ type Stats struct {
 // Stats returns the current counters.
 func (w *Worker) Stats() Stats { return w.table.snapshot() }
 
+// snapshot returns the counters, with the current numbers of tasks.
 func (lt *leaseTable) snapshot() Stats {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	s := lt.stats
-	s.Paused = lt.pause.reason != ""
-	s.Running, s.Waiting = lt.counts.busy, lt.queue.len()
-	s.Unacknowledged = max(0, len(lt.leases)-(lt.counts.busy-lt.counts.stray)-lt.queue.len())
-	return s
+
+	stats := lt.stats
+	stats.Paused = lt.pause.reason != ""
+	stats.Running = lt.counts.busy
+	stats.Waiting = lt.queue.len()
+
+	// Every lease that is neither running nor prefetched waits for an acknowledgement.
+	runningWithLease := lt.counts.busy - lt.counts.stray
+	stats.Unacknowledged = max(0, len(lt.leases)-runningWithLease-stats.Waiting)
+	return stats
 }
 
 // connected counts an opened stream.
