@@ -19,12 +19,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxRounds limits how often a command is proposed when the state that it was built from keeps changing, for example because parents
-// finish.
+// maxRounds limits how often a command is proposed when the state that it was built from keeps
+// changing, for example because parents finish. Usually the second round succeeds. Each further
+// one means that the state has changed again between a read and the proposal.
 const maxRounds = 4
 
-// Enqueue adds tasks. A retry with a request ID gets the recorded results, except for the tasks that their queue had no room for.
-func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error) {
+// Enqueue adds tasks. A retry with a request ID gets the recorded results, except for the tasks
+// that their queue had no room for.
+func (s *taskService) Enqueue(
+	ctx context.Context, req *pb.EnqueueRequest,
+) (*pb.EnqueueResponse, error) {
 	if err := checkIdempotencyFields(req); err != nil {
 		return nil, err
 	}
@@ -36,6 +40,7 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 			return nil, err
 		}
 	}
+
 	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
 		return nil, node.NeverRefused(ctx, err)
@@ -45,72 +50,110 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 			return nil, node.NeverRefused(ctx, err)
 		}
 	}
+
 	hideHolders(permit.From(ctx), req.GetTasks(), reply)
 	return &pb.EnqueueResponse{Results: reply}, nil
 }
 
-// enqueueParts splits a request into parts that each fit in one log entry and are individually idempotent, and proposes them concurrently.
-func (s *taskService) enqueueParts(ctx context.Context, req *pb.EnqueueRequest) (reply []*pb.EnqueueResult, replayed []replayedPart, _ error) {
-	tasks, err := s.limits.NewTasks(req.GetTasks())
+// enqueueParts splits a request into parts that each fit in one log entry and are individually
+// idempotent, and proposes them concurrently.
+func (s *taskService) enqueueParts(
+	ctx context.Context, req *pb.EnqueueRequest,
+) (reply []*pb.EnqueueResult, replayed []replayedPart, _ error) {
+	tasks, err := s.tasksToEnqueue(ctx, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := message.SetAddedBy(tasks, req.GetTasks(), func() uint32 { return featureLevel(s.node) }); err != nil {
-		return nil, nil, err
-	}
-	if err := s.checkRetryAge(ctx, req); err != nil {
-		return nil, nil, err
-	}
-	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
 	call := enqueueCall{req: req}
 	if req.GetDigest() != 0 && featureLevel(s.node) >= task.LevelEnqueueDigest {
 		call.digest = req.GetDigest()
 	}
-	var cs []task.Command
-	var sizes []int
+	hasID := req.GetRequestId() != ""
+
+	// Propose one command per part.
+	var commands []task.Command
+	var sizes []int // the number of tasks in each part
 	for rest := tasks; len(rest) > 0; {
-		n := message.NextPart(rest)
-		cs = append(cs, call.command(len(sizes), rest[:n]))
-		sizes, rest = append(sizes, n), rest[n:]
+		part := len(commands)
+		size := message.NextPart(rest)
+		commands = append(commands, call.command(part, rest[:size]))
+		sizes = append(sizes, size)
+		rest = rest[size:]
 	}
-	results, err := node.Submit(ctx, s.node, cs, false)
+	results, err := node.Submit(ctx, s.node, commands, false /* urgent */)
 	if err != nil {
-		return nil, nil, node.OnceMore(err, req.GetRequestId() != "")
+		return nil, nil, node.OnceMore(err, hasID)
 	}
+
+	// Each part fills its own range of the reply.
 	reply = newEnqueueReply(len(tasks))
-	at := 0
-	for part, n := range sizes {
-		if isOtherInput(results[part].Items, call.digest) { // a concurrent request has used the ID since checkDigest
+	from := 0
+	for part, size := range sizes {
+		to := from + size
+		result := results[part]
+		if isOtherInput(result.Items, call.digest) {
+			// A concurrent request has used the ID since checkDigest.
 			return nil, nil, fault.ErrMixedUp
 		}
-		if err := s.completePart(ctx, &call, part, tasks[at:at+n], results[part], reply[at:at+n]); err != nil {
-			return nil, nil, node.OnceMore(err, req.GetRequestId() != "")
+		err := s.completePart(ctx, &call, part, tasks[from:to], result, reply[from:to])
+		if err != nil {
+			return nil, nil, node.OnceMore(err, hasID)
 		}
-		if id := req.GetRequestId(); id != "" && results[part].Replayed {
-			replayed = append(replayed, replayedPart{message.RequestPart(id, part), req.GetTasks()[at : at+n], reply[at : at+n]})
+		if hasID && result.Replayed {
+			replayed = append(replayed, replayedPart{
+				id:    message.RequestPart(req.GetRequestId(), part),
+				tasks: req.GetTasks()[from:to],
+				reply: reply[from:to],
+			})
 		}
-		at += n
+		from = to
 	}
+
 	message.Reuse(tasks) // all parts have been applied, so no command refers to the tasks
 	return reply, replayed, nil
 }
 
+// tasksToEnqueue validates a request and converts its tasks.
+func (s *taskService) tasksToEnqueue(
+	ctx context.Context, req *pb.EnqueueRequest,
+) ([]task.NewTask, error) {
+	tasks, err := s.limits.NewTasks(req.GetTasks())
+	if err != nil {
+		return nil, err
+	}
+	level := func() uint32 { return featureLevel(s.node) }
+	if err := message.SetAddedBy(tasks, req.GetTasks(), level); err != nil {
+		return nil, err
+	}
+	if err := s.checkRetryAge(ctx, req); err != nil {
+		return nil, err
+	}
+
+	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
+	return tasks, nil
+}
+
 // replayedPart is a part of a request whose results were recorded under a request ID.
+//
+// Invariant: reply[i] is the result of tasks[i], and points into the response, so a change to
+// it reaches the caller.
 type replayedPart struct {
 	id    string
 	tasks []*pb.NewTask
 	reply []*pb.EnqueueResult
 }
 
-// remainder returns the tasks that their queue had no room for. Their request ID depends only on the recorded response, so every retry
-// derives the same request, and no task is enqueued twice. Every server version must derive it in the same way.
+// remainder returns the tasks that their queue had no room for. Their request ID depends only
+// on the recorded response, so every retry derives the same request, and no task is enqueued
+// twice. Every server version must derive it in the same way.
 func (p replayedPart) remainder() (rest replayedPart) {
 	recorded := []byte(p.id)
 	for i, r := range p.reply {
 		switch r.GetError().GetReason() {
 		case "queue_full", "quota_exceeded", "draining":
-			rest.tasks, rest.reply = append(rest.tasks, p.tasks[i]), append(rest.reply, r)
-		case "":
+			rest.tasks = append(rest.tasks, p.tasks[i])
+			rest.reply = append(rest.reply, r)
+		case "": // accepted
 			recorded = append(recorded, r.GetTaskId()...)
 		}
 	}
@@ -118,27 +161,40 @@ func (p replayedPart) remainder() (rest replayedPart) {
 	return rest
 }
 
-// enqueueRemainder enqueues the remainder of a part and updates its results. It first replays the remainders of earlier retries.
-func (s *taskService) enqueueRemainder(ctx context.Context, p replayedPart) error {
-	for p = p.remainder(); len(p.tasks) > 0; p = p.remainder() {
-		reply, replayed, err := s.enqueueParts(ctx, &pb.EnqueueRequest{Tasks: p.tasks, RequestId: p.id})
-		if _, overQuota := errors.AsType[*task.QuotaError](err); overQuota || errors.Is(err, raftfsm.ErrNoMemory) {
-			return nil // the recorded refusals stand, because an error would hide the tasks that were accepted
+// enqueueRemainder enqueues the remainder of a part and updates its results. It first replays
+// the remainders of earlier retries.
+func (s *taskService) enqueueRemainder(ctx context.Context, part replayedPart) error {
+	for {
+		part = part.remainder()
+		if len(part.tasks) == 0 {
+			return nil
+		}
+
+		req := &pb.EnqueueRequest{Tasks: part.tasks, RequestId: part.id}
+		reply, replayed, err := s.enqueueParts(ctx, req)
+		_, overQuota := errors.AsType[*task.QuotaError](err)
+		if overQuota || errors.Is(err, raftfsm.ErrNoMemory) {
+			// The recorded refusals stand, because an error would hide the tasks that were
+			// accepted.
+			return nil
 		}
 		if err != nil {
 			return err
 		}
-		for i, r := range reply {
-			p.reply[i].TaskId, p.reply[i].Existing, p.reply[i].Error = r.GetTaskId(), r.GetExisting(), r.GetError()
+
+		for i, result := range reply {
+			part.reply[i].TaskId = result.GetTaskId()
+			part.reply[i].Existing = result.GetExisting()
+			part.reply[i].Error = result.GetError()
 		}
 		if len(replayed) == 0 {
-			break
+			return nil // these results are new, so any refusal among them is current
 		}
 	}
-	return nil
 }
 
-// checkIdempotencyFields validates the request ID or producer sequence. A request with neither is applied again if it is sent again.
+// checkIdempotencyFields validates the request ID or producer sequence. A request with neither
+// is applied again if it is sent again.
 func checkIdempotencyFields(req *pb.EnqueueRequest) error {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return err
@@ -158,29 +214,40 @@ func checkIdempotencyFields(req *pb.EnqueueRequest) error {
 	return nil
 }
 
-// maxClockSkew is the allowed difference between the cluster's clock and the clock that set first_sent_at.
+// maxClockSkew is the allowed difference between the cluster's clock and the clock that set
+// first_sent_at. A request is treated as this much older, which errs toward refusing a retry
+// instead of applying it twice.
 const maxClockSkew = time.Minute
 
-// checkRetryAge rejects a retry that is so late that the original request may have been applied and its request ID forgotten.
+// checkRetryAge rejects a retry that is so late that the original request may have been applied
+// and its request ID forgotten.
 func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest) error {
-	first, err := message.Moment("", "first_sent_at", req.GetFirstSentAt())
-	if err != nil || first == 0 {
+	firstSent, err := message.Moment("", "first_sent_at", req.GetFirstSentAt())
+	if err != nil {
 		return err
 	}
-	if req.GetRequestId() == "" {
-		return fault.Invalid("first_sent_at requires request_id, which identifies a retried request")
+	if firstSent == 0 {
+		return nil
 	}
+	if req.GetRequestId() == "" {
+		return fault.Invalid(
+			"first_sent_at requires request_id, which identifies a retried request")
+	}
+
 	request := &task.Request{ID: req.GetRequestId(), Command: &task.Enqueue{}}
 	if err := node.Scope(ctx, s.node, request); err != nil {
 		return err
 	}
-	return s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		if !v.HasResponse(request) && v.MayHaveForgotten(request.ID, first-maxClockSkew.Microseconds()) {
-			return fault.New(codes.FailedPrecondition, "request_forgotten", "the request was first sent at %s, "+
-				"too long ago to know whether it was applied: check whether its tasks exist, and if not, "+
-				"use a new request_id", req.GetFirstSentAt().AsTime().Format(time.RFC3339))
+
+	earliest := firstSent - maxClockSkew.Microseconds()
+	return s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		if v.HasResponse(request) || !v.MayHaveForgotten(request.ID, earliest) {
+			return nil
 		}
-		return nil
+		return fault.New(codes.FailedPrecondition, "request_forgotten",
+			"the request was first sent at %s, too long ago to know whether it was applied: "+
+				"check whether its tasks exist, and if not, use a new request_id",
+			req.GetFirstSentAt().AsTime().Format(time.RFC3339))
 	})
 }
 
@@ -192,9 +259,14 @@ type enqueueCall struct {
 
 // command returns the command for one part of the request.
 func (c *enqueueCall) command(part int, tasks []task.NewTask) task.Command {
-	return node.Once(message.RequestPart(c.req.GetRequestId(), part), &task.Enqueue{
-		Producer: c.req.GetProducerId(), Sequence: c.req.GetSequence(), AckedBelow: c.req.GetAckedBelow(), Part: uint32(part), Tasks: tasks,
-		Digest: c.digest,
+	id := message.RequestPart(c.req.GetRequestId(), part)
+	return node.Once(id, &task.Enqueue{
+		Producer:   c.req.GetProducerId(),
+		Sequence:   c.req.GetSequence(),
+		AckedBelow: c.req.GetAckedBelow(),
+		Part:       uint32(part),
+		Tasks:      tasks,
+		Digest:     c.digest,
 	})
 }
 
@@ -208,72 +280,98 @@ func newEnqueueReply(n int) []*pb.EnqueueResult {
 	return reply
 }
 
-// completePart converts the result of a part to the results of its tasks. If a task depends on a parent that is no longer live, the state
-// machine rejects the whole part and records nothing. completePart then proposes the part again, with the parents' outcomes from the
+// completePart converts the result of a part to the results of its tasks. If a task depends on
+// a parent that is no longer live, the state machine rejects the whole part and records
+// nothing. completePart then proposes the part again, with the parents' outcomes from the
 // history, and without the tasks whose dependencies can no longer be satisfied.
 func (s *taskService) completePart(
-	ctx context.Context, call *enqueueCall, part int, tasks []task.NewTask, res task.Result, reply []*pb.EnqueueResult,
+	ctx context.Context,
+	call *enqueueCall,
+	part int,
+	tasks []task.NewTask,
+	res task.Result,
+	reply []*pb.EnqueueResult,
 ) error {
-	var refusals map[int]error
+	var refusals map[int]error // by index in tasks
 	for round := 1; res.Code == task.ResolveAgain && round < maxRounds; round++ {
 		open, refused, err := s.resolve(ctx, tasks)
 		if err != nil {
 			return err
 		}
+
 		// Propose even if no task is left, because a retried request has a recorded result.
-		results, err := node.Submit(ctx, s.node, []task.Command{call.command(part, open)}, false)
+		command := call.command(part, open)
+		results, err := node.Submit(ctx, s.node, []task.Command{command}, false /* urgent */)
 		if err != nil {
 			return err
 		}
-		res, refusals = results[0], refused
+		res = results[0]
+		refusals = refused
 	}
-	// This is a retry, and the original request left out some tasks. Resolve the parents again to find out which.
+
+	// This is a retry, and the original request left out some tasks. Resolve the parents again
+	// to find out which.
 	if refusals == nil && res.Code == task.OK && len(res.Items) != len(tasks) {
 		var err error
-		if _, refusals, err = s.resolve(ctx, tasks); err != nil {
+		_, refusals, err = s.resolve(ctx, tasks)
+		if err != nil {
 			return err
 		}
 	}
 	return fillResults(s.node, tasks, res, reply, refusals)
 }
 
-// fillResults sets the results of a part's tasks from the command's result, and from refusals for the tasks that were not proposed. A
-// recorded result may cover all tasks, if the original request proposed them all. In that case refusals is ignored.
-func fillResults(n node.Inspector, tasks []task.NewTask, res task.Result, reply []*pb.EnqueueResult, refusals map[int]error) error {
+// fillResults sets the results of a part's tasks from the command's result, and from refusals
+// for the tasks that were not proposed.
+func fillResults(
+	member node.Inspector,
+	tasks []task.NewTask,
+	res task.Result,
+	reply []*pb.EnqueueResult,
+	refusals map[int]error,
+) error {
 	if err := res.Code.Err(); err != nil {
 		return err
 	}
-	switch len(res.Items) {
-	case len(reply):
+	items := res.Items
+	if len(items) == len(reply) {
+		// A recorded result covers all tasks if the original request proposed them all.
 		refusals = nil
-	case len(reply) - len(refusals):
-	default:
+	}
+	if len(items)+len(refusals) != len(reply) {
 		return fault.ErrMixedUp
 	}
-	next, full := 0, fullQueues{node: n}
-	for i, r := range reply {
+
+	full := fullQueues{node: member}
+	for i, result := range reply {
 		if err := refusals[i]; err != nil {
-			r.Error = fault.Part(err)
+			result.Error = fault.Part(err)
 			continue
 		}
-		item := &res.Items[next]
-		setResult(r, item)
+		item := &items[0]
+		items = items[1:]
+		setResult(result, item)
+
+		// These refusals need the task to explain them.
 		switch item.Code {
 		case task.QueueFull:
-			r.TaskId, r.Error = "", full.refusal(&tasks[i])
+			result.TaskId = ""
+			result.Error = full.refusal(&tasks[i])
 		case task.UniqueTaken:
-			r.Existing, r.Error = true, fault.Part(keyTaken(n, &tasks[i], item.ID))
+			result.Existing = true
+			result.Error = fault.Part(keyTaken(member, &tasks[i], item.ID))
 		case task.QuotaExceeded:
-			r.Error = full.overQuota(tasks[i].Refusal())
+			result.Error = full.overQuota(tasks[i].Refusal())
 		case task.Draining:
-			r.Error = fault.Part(fault.New(codes.FailedPrecondition, "draining",
-				"queue %q is being drained: it accepts no new tasks until it is resumed", tasks[i].Queue))
+			result.Error = fault.Part(fault.New(codes.FailedPrecondition, "draining",
+				"queue %q is being drained: it accepts no new tasks until it is resumed",
+				tasks[i].Queue))
 		}
-		next++
 	}
 	return nil
 }
 
+// setResult converts the state machine's result for one task.
 func setResult(r *pb.EnqueueResult, item *task.Item) {
 	if item.ID != 0 {
 		r.TaskId = item.ID.String()
@@ -289,14 +387,19 @@ func setResult(r *pb.EnqueueResult, item *task.Item) {
 	}
 }
 
-// resolve adds the outcomes of finished parents to the tasks. It returns the tasks that can be enqueued, and an error for each task with a
-// parent that does not exist or can no longer complete.
-func (s *taskService) resolve(ctx context.Context, tasks []task.NewTask) (open []task.NewTask, refusals map[int]error, err error) {
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		k := newParentResolver(v, maxParentResultBytes)
-		open, refusals = make([]task.NewTask, 0, len(tasks)), map[int]error{}
+// resolve adds the outcomes of finished parents to the tasks. It returns the tasks that can be
+// enqueued, and an error for each task with a parent that does not exist or can no longer
+// complete.
+func (s *taskService) resolve(
+	ctx context.Context, tasks []task.NewTask,
+) (open []task.NewTask, refusals map[int]error, err error) {
+	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		parents := newParentResolver(v, maxParentResultBytes)
+		open = make([]task.NewTask, 0, len(tasks))
+		refusals = map[int]error{}
+
 		for i := range tasks {
-			refusal, err := k.resolve(&tasks[i])
+			refusal, err := parents.resolve(&tasks[i])
 			if err != nil {
 				return err
 			}
@@ -326,48 +429,76 @@ type fullQueue struct {
 	status *pb.Status
 }
 
+// overQuota returns the status for a task that a quota has refused.
 func (f *fullQueues) overQuota(why error) *pb.Status {
 	if !errors.Is(why, f.quota) {
-		f.quota, f.quotaStatus = why, fault.Part(why)
+		f.quota = why
+		f.quotaStatus = fault.Part(why)
 	}
 	return f.quotaStatus
 }
 
 // refusal returns the queue_full status for a task, including its queue's current usage.
 func (f *fullQueues) refusal(t *task.NewTask) *pb.Status {
-	full := f.byName[t.Queue]
-	if full == nil {
-		full = &fullQueue{}
-		f.node.Machine(func(m *task.Machine) { full.Queue, _ = m.Queue(t.Queue) })
-		full.status = fault.Part(queueFull(&full.Queue, "wait for tasks to finish, or raise the limit with 'rowlock queue set'"))
-		if f.byName == nil {
-			f.byName = map[string]*fullQueue{}
-		}
-		f.byName[t.Queue] = full
+	full := f.lookUp(t.Queue)
+	limit := full.Settings.MaxBytes
+	if limit == 0 || uint64(len(t.Payload)) <= limit {
+		return full.status
 	}
-	if limit := full.Settings.MaxBytes; limit > 0 && uint64(len(t.Payload)) > limit { // the outbox's relay recognizes this wording
-		return fault.Part(queueFull(&full.Queue,
-			fmt.Sprintf("a payload of %d bytes can never fit: make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))))
-	}
-	return full.status
+
+	// The outbox's relay recognizes this wording.
+	remedy := fmt.Sprintf("a payload of %d bytes can never fit: "+
+		"make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))
+	return fault.Part(queueFull(&full.Queue, remedy))
 }
 
-func queueFull(q *task.Queue, remedy string) error {
-	var fill []string
-	if limit := q.Settings.MaxTasks; limit > 0 {
-		fill = append(fill, fmt.Sprintf("%d of at most %d tasks (max_tasks)", liveTasks(q), limit))
+// lookUp returns a queue, which it reads from the state machine on first use.
+func (f *fullQueues) lookUp(name string) *fullQueue {
+	if full, ok := f.byName[name]; ok {
+		return full
 	}
-	if limit := q.Settings.MaxBytes; limit > 0 {
-		fill = append(fill, fmt.Sprintf("%d of at most %d bytes of payloads (max_bytes)", q.Bytes, limit))
+
+	const remedy = "wait for tasks to finish, or raise the limit with 'rowlock queue set'"
+	full := &fullQueue{}
+	f.node.Machine(func(m *task.Machine) { full.Queue, _ = m.Queue(name) })
+	full.status = fault.Part(queueFull(&full.Queue, remedy))
+
+	if f.byName == nil {
+		f.byName = map[string]*fullQueue{}
 	}
-	problem, limit := "is full", q.Settings
-	if (limit.MaxTasks == 0 || liveTasks(q) < limit.MaxTasks) && (limit.MaxBytes == 0 || q.Bytes < limit.MaxBytes) {
-		problem = "has too little free capacity" // the queue is not completely full
+	f.byName[name] = full
+	return full
+}
+
+// queueFull returns the error for a queue without room, with its usage of each limit that is set.
+func queueFull(queue *task.Queue, remedy string) error {
+	tasks := liveTasks(queue)
+	maxTasks := queue.Settings.MaxTasks
+	maxBytes := queue.Settings.MaxBytes
+
+	var usage []string
+	if maxTasks > 0 {
+		usage = append(usage, fmt.Sprintf("%d of at most %d tasks (max_tasks)", tasks, maxTasks))
 	}
-	return fault.New(codes.ResourceExhausted, "queue_full", "queue %q %s: it has %s; %s", q.Name, problem, strings.Join(fill, " and "), remedy)
+	if maxBytes > 0 {
+		usage = append(usage,
+			fmt.Sprintf("%d of at most %d bytes of payloads (max_bytes)", queue.Bytes, maxBytes))
+	}
+
+	atMaxTasks := maxTasks > 0 && tasks >= maxTasks
+	atMaxBytes := maxBytes > 0 && queue.Bytes >= maxBytes
+	problem := "has too little free capacity"
+	if atMaxTasks || atMaxBytes {
+		problem = "is full"
+	}
+	return fault.New(codes.ResourceExhausted, "queue_full", "queue %q %s: it has %s; %s",
+		queue.Name, problem, strings.Join(usage, " and "), remedy)
 }
 
 // liveTasks returns the number of tasks that count toward a queue's max_tasks.
 func liveTasks(q *task.Queue) uint64 {
-	return q.Live[task.Scheduled] + q.Live[task.Blocked] + q.Live[task.Pending] + q.Live[task.Running]
+	return q.Live[task.Scheduled] +
+		q.Live[task.Blocked] +
+		q.Live[task.Pending] +
+		q.Live[task.Running]
 }

@@ -13,15 +13,35 @@ import (
 type scope uint8
 
 const (
-	refused        scope = iota // the zero value, so that a method without a rule is denied
-	named                       // the queues of the resources that the handler reads or changes; see package permit
-	served                      // like named, but the worker role on those queues is also sufficient
-	listed                      // any queue; the response is restricted to the caller's queues
-	somewhere                   // any queue; the request and response involve no particular queue
-	everywhere                  // all queues
-	membership                  // any authenticated caller, or for Administer an admin or a member
-	tokenInRequest              // the handler authenticates a token in the request message; see Guard.Holder
-	public                      // no token is required
+	// refused is the zero value, so that a method without a rule is denied.
+	refused scope = iota
+
+	// named requires the action on the queues of the resources that the handler reads or
+	// changes. See package permit.
+	named
+
+	// served is like named, but the worker role on those queues is also sufficient.
+	served
+
+	// listed requires the action on any queue. The response is restricted to the caller's queues.
+	listed
+
+	// somewhere requires the action on any queue. The request and response involve no
+	// particular one.
+	somewhere
+
+	// everywhere requires the action on all queues.
+	everywhere
+
+	// membership admits any authenticated caller or, for Administer, an admin or a member.
+	membership
+
+	// tokenInRequest leaves it to the handler to authenticate a token in the request message.
+	// See Guard.Holder.
+	tokenInRequest
+
+	// public requires no token.
+	public
 )
 
 // rule is the access that a method requires.
@@ -33,7 +53,11 @@ type rule struct {
 // open reports whether a request is admitted without a token in its headers.
 func (r rule) open() bool { return r.scope == public || r.scope == tokenInRequest }
 
-// rules has the rule of every method that can be called.
+// rules has the rule of every method that can be called. For example, {Operate, named} admits a
+// caller who may operate each queue that the request involves.
+//
+// Invariant: a method that is missing here is denied, so a forgotten rule cannot expose a new
+// method.
 var rules = map[string]rule{
 	pb.TaskService_OpenProducer_FullMethodName:   {Enqueue, somewhere},
 	pb.TaskService_Enqueue_FullMethodName:        {Enqueue, named},
@@ -49,7 +73,9 @@ var rules = map[string]rule{
 	pb.TaskService_MoveTasks_FullMethodName:      {Operate, named},
 	pb.TaskService_DeleteTasks_FullMethodName:    {Operate, named},
 	pb.TaskService_ResetTasks_FullMethodName:     {Operate, named},
-	pb.TaskService_ImportTasks_FullMethodName:    {Operate, everywhere}, // an import chooses its own IDs, workflows and fencing tokens
+
+	// An import chooses its own IDs, workflows and fencing tokens.
+	pb.TaskService_ImportTasks_FullMethodName: {Operate, everywhere},
 
 	pb.WorkflowService_EnqueueGraph_FullMethodName:   {Produce, named},
 	pb.WorkflowService_GetWorkflow_FullMethodName:    {Observe, named},
@@ -153,18 +179,21 @@ var rules = map[string]rule{
 	pb.AccessService_RevokeToken_FullMethodName: {Administer, everywhere},
 	pb.AccessService_ListAudit_FullMethodName:   {Operate, listed},
 
-	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere}, // an alert makes the leader send requests to a URL
+	// An alert makes the leader send requests to a URL.
+	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere},
 	pb.AlertService_ListAlerts_FullMethodName:  {Administer, everywhere},
 	pb.AlertService_DeleteAlert_FullMethodName: {Administer, everywhere},
 	pb.AlertService_TestAlert_FullMethodName:   {Administer, everywhere},
 
-	pb.BackupService_SaveBackup_FullMethodName:        {Administer, everywhere}, // a backup contains all payloads
+	// Even the reads need an admin: a backup and the log contain all payloads, and GetSecurity
+	// reveals weak settings.
+	pb.BackupService_SaveBackup_FullMethodName:        {Administer, everywhere},
 	pb.ArchiveService_ReadLog_FullMethodName:          {Administer, everywhere},
 	pb.ArchiveService_NoteArchived_FullMethodName:     {Administer, everywhere},
 	pb.RestoreService_RestoreCluster_FullMethodName:   {Administer, everywhere},
 	pb.MaintenanceService_VacuumMember_FullMethodName: {Administer, everywhere},
 	pb.MaintenanceService_CheckMember_FullMethodName:  {Administer, everywhere},
-	pb.MaintenanceService_GetSecurity_FullMethodName:  {Administer, everywhere}, // the response reveals weak settings
+	pb.MaintenanceService_GetSecurity_FullMethodName:  {Administer, everywhere},
 
 	// Requests between members, on the Raft port.
 	pb.PeerService_Describe_FullMethodName:     {Administer, membership},
@@ -183,7 +212,8 @@ var rules = map[string]rule{
 	externalscaler.ExternalScaler_GetMetricSpec_FullMethodName:  {Observe, tokenInRequest},
 	externalscaler.ExternalScaler_GetMetrics_FullMethodName:     {Observe, tokenInRequest},
 
-	// Load balancers and tools call these methods without a token. They reveal only that the server exists, and its API version.
+	// Load balancers and tools call these methods without a token. They reveal only that the
+	// server exists, and its API version.
 	healthpb.Health_Check_FullMethodName:                                         {Observe, public},
 	healthpb.Health_Watch_FullMethodName:                                         {Observe, public},
 	healthpb.Health_List_FullMethodName:                                          {Observe, public},

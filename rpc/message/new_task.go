@@ -14,11 +14,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// defaultPriority is the priority of a task that does not set one.
+// defaultPriority is the priority of a task that does not set one. It is in the middle of the
+// range from 0 to 9, so that other tasks can go before or after it.
 const defaultPriority = 5
 
-// NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the whole request. The result shares the
-// request's strings and payloads.
+// NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the
+// whole request. The result shares the request's strings and payloads.
 func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	if len(in) == 0 {
 		return nil, fault.Invalid("tasks is required: at least one task")
@@ -26,6 +27,7 @@ func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	if len(in) > l.BatchTasks {
 		return nil, fault.OverLimit("tasks", len(in), "tasks", l.BatchTasks, fault.SplitRequest)
 	}
+
 	out := newList(len(in))
 	size := 0
 	for i, t := range in {
@@ -48,7 +50,8 @@ func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
 	return setDependencies(out, t, nil)
 }
 
-// newTaskChecked is newTaskFields with CheckWords. Imports skip that check, because earlier versions accepted control characters.
+// newTaskChecked is newTaskFields with CheckWords. Imports skip that check, because earlier
+// versions accepted control characters.
 func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 	if err := CheckWords(t); err != nil {
 		return err
@@ -56,34 +59,50 @@ func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 	return l.newTaskFields(out, t)
 }
 
-// CheckWords rejects control characters in a task's kind, keys, trace context and labels. They cannot be sent in webhook headers, and are
-// invisible in lists.
+// CheckWords rejects control characters in a task's kind, keys, trace context and labels. They
+// cannot be sent in webhook headers, and are invisible in lists.
 func CheckWords(t *pb.NewTask) error {
-	for _, word := range [...]struct{ field, text string }{
-		{"kind", t.GetKind()}, {"unique_key", t.GetUniqueKey()}, {"fair_key", t.GetFairKey()}, {"singleton_key", t.GetSingletonKey()},
-		{"sticky_key", t.GetStickyKey()}, {"trace_context", t.GetTraceContext()}, {"on_failure.kind", t.GetOnFailure().GetKind()},
-	} {
+	const problem = "has a control character, such as a newline: remove it"
+
+	words := [...]struct{ field, text string }{
+		{"kind", t.GetKind()},
+		{"unique_key", t.GetUniqueKey()},
+		{"fair_key", t.GetFairKey()},
+		{"singleton_key", t.GetSingletonKey()},
+		{"sticky_key", t.GetStickyKey()},
+		{"trace_context", t.GetTraceContext()},
+		{"on_failure.kind", t.GetOnFailure().GetKind()},
+	}
+	for _, word := range &words {
 		if hasControl(word.text) {
-			return fault.Invalid("%s %q has a control character, such as a newline: remove it", word.field, Clip(word.text))
+			return fault.Invalid("%s %q %s", word.field, Clip(word.text), problem)
 		}
 	}
-	for _, list := range [...]struct {
+
+	lists := [...]struct {
 		field  string
 		labels map[string]string
-	}{{"labels", t.GetLabels()}, {"require", t.GetRequire()}} {
+	}{
+		{"labels", t.GetLabels()},
+		{"require", t.GetRequire()},
+	}
+	for _, list := range &lists {
 		for key, value := range list.labels {
 			if hasControl(key) || hasControl(value) {
-				return fault.Invalid("%s[%q] %q has a control character, such as a newline: remove it", list.field, Clip(key), Clip(value))
+				return fault.Invalid("%s[%q] %q %s", list.field, Clip(key), Clip(value), problem)
 			}
 		}
 	}
 	return nil
 }
 
-// hasControl reports whether s contains a character of Unicode category Cc.
+// hasControl reports whether s contains a character of Unicode category Cc, without decoding it.
 func hasControl(s string) bool {
 	for i := range len(s) {
-		if s[i] < ' ' || s[i] == 0x7f || s[i] == 0xc2 && i+1 < len(s) && s[i+1] < 0xa0 {
+		switch {
+		case s[i] < ' ', s[i] == 0x7f: // U+0000 to U+001F, and DEL
+			return true
+		case s[i] == 0xc2 && i+1 < len(s) && s[i+1] < 0xa0: // U+0080 to U+009F in UTF-8
 			return true
 		}
 	}
@@ -98,12 +117,15 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 	if !ValidQueue(t.GetQueue()) {
 		return CheckQueue("", "queue", t.GetQueue())
 	}
-	out.Queue, out.Kind = t.GetQueue(), t.GetKind()
+	out.Queue = t.GetQueue()
+	out.Kind = t.GetKind()
+
 	payload, err := l.Payload(t.GetPayload(), t.GetPayloadJson())
 	if err != nil {
 		return err
 	}
 	out.Payload = payload
+
 	out.Priority = defaultPriority
 	if t.Priority != nil {
 		if err := CheckPriority("", t.GetPriority()); err != nil {
@@ -111,6 +133,7 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 		}
 		out.Priority = uint8(t.GetPriority())
 	}
+
 	if err := setTimes(out, t); err != nil {
 		return err
 	}
@@ -126,7 +149,8 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 	return setAttributes(out, t)
 }
 
-// Payload returns a task's payload, given as either bytes or a JSON value, and checks its size. A JSON value is encoded compactly.
+// Payload returns a task's payload, given as either bytes or a JSON value, and checks its size.
+// A JSON value is encoded compactly.
 func (l Limits) Payload(payload []byte, value *structpb.Value) ([]byte, error) {
 	return bytesOrJSON("payload", payload, value, l.PayloadBytes)
 }
@@ -136,18 +160,22 @@ func (l Limits) Result(result []byte, value *structpb.Value) ([]byte, error) {
 	return bytesOrJSON("result", result, value, l.ResultBytes)
 }
 
+// bytesOrJSON returns the content of a field that has a second form, FIELD_json.
 func bytesOrJSON(field string, data []byte, value *structpb.Value, limit int) ([]byte, error) {
 	if value != nil {
 		if len(data) > 0 {
 			return nil, fault.Invalid("%s and %s_json are mutually exclusive", field, field)
 		}
 		var err error
-		if data, err = encodeJSON(field, value); err != nil {
+		data, err = encodeJSON(field, value)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if len(data) > limit {
-		return nil, fault.OverLimit(field, len(data), "bytes", limit, "store the data elsewhere and pass a reference")
+		return nil, fault.OverLimit(field, len(data), "bytes", limit,
+			"store the data elsewhere and pass a reference")
 	}
 	return data, nil
 }
@@ -165,6 +193,7 @@ func encodeJSON(field string, v *structpb.Value) ([]byte, error) {
 	if !isJSON(v) {
 		return nil, fault.Invalid("%s_json is not valid JSON", field)
 	}
+
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -174,7 +203,8 @@ func encodeJSON(field string, v *structpb.Value) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// isJSON reports whether v can be represented in JSON, which has no NaN, infinity or value without a kind.
+// isJSON reports whether v can be represented in JSON, which has no NaN, infinity or value
+// without a kind.
 func isJSON(v *structpb.Value) bool {
 	switch k := v.GetKind().(type) {
 	case nil:
@@ -197,42 +227,54 @@ func isJSON(v *structpb.Value) bool {
 	return true
 }
 
+// setTimes validates and converts when a task may run, and for how long.
 func setTimes(out *task.NewTask, t *pb.NewTask) (err error) {
 	if t.GetDelaySeconds() != 0 && t.GetRunAt() != nil {
 		return fault.Invalid("delay_seconds and run_at are mutually exclusive")
 	}
-	if out.Delay, err = Microseconds("", "delay_seconds", t.GetDelaySeconds()); err != nil {
+
+	out.Delay, err = Microseconds("", "delay_seconds", t.GetDelaySeconds())
+	if err != nil {
 		return err
 	}
-	if out.RunAt, err = Moment("", "run_at", t.GetRunAt()); err != nil {
+	out.RunAt, err = Moment("", "run_at", t.GetRunAt())
+	if err != nil {
 		return err
 	}
-	if out.Timeout, err = Microseconds("", "timeout_seconds", t.GetTimeoutSeconds()); err != nil {
+	out.Timeout, err = Microseconds("", "timeout_seconds", t.GetTimeoutSeconds())
+	if err != nil {
 		return err
 	}
 	out.TTL, err = Microseconds("", "ttl_seconds", t.GetTtlSeconds())
 	return err
 }
 
+// setLimits validates and converts how often and how soon a task is retried.
 func setLimits(out *task.NewTask, t *pb.NewTask) (err error) {
-	if out.MaxAttempts, err = Attempts("max_attempts", t.GetMaxAttempts()); err != nil {
+	out.MaxAttempts, err = Attempts("max_attempts", t.GetMaxAttempts())
+	if err != nil {
 		return err
 	}
-	if out.MaxWorkerDeaths, err = Deaths("max_worker_deaths", t.GetMaxWorkerDeaths()); err != nil {
+	out.MaxWorkerDeaths, err = Deaths("max_worker_deaths", t.GetMaxWorkerDeaths())
+	if err != nil {
 		return err
 	}
 	out.Backoff, err = Backoff("", t.GetBackoff())
 	return err
 }
 
+// setUnique validates and converts the unique key and its options. It must run after setTimes,
+// because a debounced task needs its delay.
 func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "unique_key", t.GetUniqueKey(), MaxUniqueKey); err != nil {
 		return err
 	}
 	out.UniqueKey = t.GetUniqueKey()
-	if out.UniqueWindow, err = Microseconds("", "unique_window_seconds", t.GetUniqueWindowSeconds()); err != nil {
+	out.UniqueWindow, err = Microseconds("", "unique_window_seconds", t.GetUniqueWindowSeconds())
+	if err != nil {
 		return err
 	}
+
 	switch t.GetUniqueMode() {
 	case pb.UniqueMode_unique_default, pb.UniqueMode_reject:
 		out.UniqueMode = task.UniqueReject
@@ -245,12 +287,15 @@ func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 			return err
 		}
 	default:
-		return fault.Invalid("unique_mode %d is unknown: reject, return, replace or debounce", int32(t.GetUniqueMode()))
+		return fault.Invalid("unique_mode %d is unknown: reject, return, replace or debounce",
+			int32(t.GetUniqueMode()))
 	}
+
 	if out.UniqueMode != task.UniqueDebounce && t.GetDebounceMaxSeconds() != 0 {
 		return fault.Invalid("debounce_max_seconds requires unique_mode debounce")
 	}
-	if out.UniqueKey == "" && (out.UniqueWindow != 0 || t.GetUniqueMode() != pb.UniqueMode_unique_default) {
+	needsKey := out.UniqueWindow != 0 || t.GetUniqueMode() != pb.UniqueMode_unique_default
+	if needsKey && out.UniqueKey == "" {
 		return fault.Invalid("unique_key is required with unique_mode or unique_window_seconds")
 	}
 	return nil
@@ -259,20 +304,25 @@ func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 // setDebounce validates and converts the options of a debounced task.
 func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.UniqueMode = task.UniqueDebounce
-	if out.MaxWait, err = Microseconds("", "debounce_max_seconds", t.GetDebounceMaxSeconds()); err != nil {
+	out.MaxWait, err = Microseconds("", "debounce_max_seconds", t.GetDebounceMaxSeconds())
+	if err != nil {
 		return err
 	}
 	switch {
 	case out.Delay == 0:
-		return fault.Invalid("delay_seconds is required with unique_mode debounce: it sets the quiet period")
+		return fault.Invalid("delay_seconds is required with unique_mode debounce: " +
+			"it sets the quiet period")
 	case out.UniqueWindow != 0:
-		return fault.Invalid("unique_window_seconds cannot be combined with unique_mode debounce: the task holds the key until it runs")
+		return fault.Invalid(
+			"unique_window_seconds cannot be combined with unique_mode debounce: " +
+				"the task holds the key until it runs")
 	case out.MaxWait != 0 && out.MaxWait < out.Delay:
 		return fault.Invalid("debounce_max_seconds must not be below delay_seconds")
 	}
 	return nil
 }
 
+// setAttributes validates and converts a task's other keys, its labels and its batch.
 func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "kind", t.GetKind(), MaxKind); err != nil {
 		return err
@@ -289,18 +339,27 @@ func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "sticky_key", t.GetStickyKey(), MaxStickyKey); err != nil {
 		return err
 	}
-	out.FairKey, out.TraceContext = t.GetFairKey(), t.GetTraceContext()
-	out.SingletonKey, out.Ordered, out.StickyKey = t.GetSingletonKey(), t.GetOrdered(), t.GetStickyKey()
+
+	out.FairKey = t.GetFairKey()
+	out.TraceContext = t.GetTraceContext()
+	out.SingletonKey = t.GetSingletonKey()
+	out.StickyKey = t.GetStickyKey()
+	out.Ordered = t.GetOrdered()
 	switch {
 	case out.Ordered && out.SingletonKey == "":
-		return fault.Invalid("singleton_key is required with ordered: it identifies the tasks that run in order")
+		return fault.Invalid("singleton_key is required with ordered: " +
+			"it identifies the tasks that run in order")
 	case out.Ordered && out.StickyKey != "":
-		return fault.Invalid("ordered cannot be combined with sticky_key: later tasks would overtake one that waits for its worker")
+		return fault.Invalid("ordered cannot be combined with sticky_key: " +
+			"later tasks would overtake one that waits for its worker")
 	}
-	if out.Require, err = Labels("require", t.GetRequire()); err != nil {
+
+	out.Require, err = Labels("require", t.GetRequire())
+	if err != nil {
 		return err
 	}
-	if out.Labels, err = Labels("labels", t.GetLabels()); err != nil {
+	out.Labels, err = Labels("labels", t.GetLabels())
+	if err != nil {
 		return err
 	}
 	if t.GetBatchId() != "" {
@@ -309,81 +368,120 @@ func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setDependencies validates and converts a task's dependencies. For a task in a graph, refs maps each ref to its task's position, starting
-// at 1. Otherwise refs is nil.
+// setDependencies validates and converts a task's dependencies. For a task in a graph, refs
+// maps each ref to its task's position, starting at 1. Otherwise refs is nil.
 func setDependencies(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) (err error) {
-	if out.DependsOn, err = TaskIDs("", "depends_on", t.GetDependsOn(), MaxParents); err != nil {
+	out.DependsOn, err = TaskIDs("", "depends_on", t.GetDependsOn(), MaxParents)
+	if err != nil {
 		return err
 	}
 	if n := len(t.GetDependsOn()) + len(t.GetDependencies()); n > MaxParents {
-		return fault.Invalid("dependencies and depends_on have %d tasks, but may have at most %d: use a batch to wait for more",
-			n, MaxParents)
+		return fault.Invalid("dependencies and depends_on have %d tasks, but may have at most %d: "+
+			"use a batch to wait for more", n, MaxParents)
 	}
+
 	switch t.GetOnParentFailure() {
 	case pb.ParentFailure_parent_failure_default, pb.ParentFailure_dead_letter:
 	case pb.ParentFailure_cancel:
 		out.OnParentFailure = task.ParentFailureCancel
 	default:
-		return fault.Invalid("on_parent_failure %d is unknown: dead_letter or cancel", int32(t.GetOnParentFailure()))
+		return fault.Invalid("on_parent_failure %d is unknown: dead_letter or cancel",
+			int32(t.GetOnParentFailure()))
 	}
+
 	if t.GetRef() != "" && refs == nil {
 		return fault.Invalid("ref is only allowed in a graph: omit it, or use EnqueueGraph")
 	}
 	out.Ref = t.GetRef()
+
 	for i, d := range t.GetDependencies() {
 		e, err := edge(i, d, refs)
 		if err != nil {
 			return err
 		}
-		same := func(o task.Edge) bool { return o.Parent == e.Parent && o.Member == e.Member }
-		if slices.ContainsFunc(out.Edges, same) || e.Parent != 0 && slices.Contains(out.DependsOn, e.Parent) {
-			return fault.Invalid("dependencies[%d] lists %s a second time", i, d.GetTaskId()+d.GetRef())
+		if hasParent(out, e) {
+			return fault.Invalid("dependencies[%d] lists %s a second time",
+				i, d.GetTaskId()+d.GetRef())
 		}
 		out.Edges = append(out.Edges, e)
 	}
 	return nil
 }
 
-func edge(i int, d *pb.Dependency, refs map[string]uint32) (e task.Edge, err error) {
-	switch d.GetWhen() {
+// edge validates and converts the i-th dependency of a task.
+func edge(i int, dependency *pb.Dependency, refs map[string]uint32) (out task.Edge, err error) {
+	switch dependency.GetWhen() {
 	case pb.Dependency_unspecified, pb.Dependency_success:
 	case pb.Dependency_failure:
-		e.When = task.OnFailure
+		out.When = task.OnFailure
 	case pb.Dependency_any:
-		e.When = task.OnAny
+		out.When = task.OnAny
 	default:
-		return e, fault.Invalid("dependencies[%d].when %d is unknown: success, failure or any", i, int32(d.GetWhen()))
+		return out, fault.Invalid("dependencies[%d].when %d is unknown: success, failure or any",
+			i, int32(dependency.GetWhen()))
 	}
-	switch id, ref := d.GetTaskId(), d.GetRef(); {
+
+	id := dependency.GetTaskId()
+	ref := dependency.GetRef()
+	switch {
 	case id != "" && ref != "":
-		return e, fault.Invalid("dependencies[%d] has both task_id and ref: set only one", i)
-	case id == "" && ref == "":
-		return e, fault.Invalid("dependencies[%d].task_id is required, or ref in a graph", i)
+		err = fault.Invalid("dependencies[%d] has both task_id and ref: set only one", i)
 	case id != "":
-		if e.Parent, err = task.ParseID(id); err != nil {
-			return e, fault.Invalid("dependencies[%d].task_id %q is %v", i, Clip(id), err)
-		}
-		if e.Parent == 0 {
-			return e, fault.Invalid("dependencies[%d].task_id is not a valid task ID: IDs start at 1", i)
-		}
-	case refs == nil:
-		return e, fault.Invalid("dependencies[%d].ref is only allowed in a graph: use task_id", i)
+		out.Parent, err = parentByID(i, id)
+	case ref != "":
+		out.Member, err = parentByRef(i, ref, refs)
 	default:
-		if e.Member = refs[ref]; e.Member == 0 {
-			return e, fault.Invalid(
-				"dependencies[%d].ref %q is not a task in the graph: use a ref from the graph, or task_id for an existing task",
-				i, Clip(ref))
-		}
+		err = fault.Invalid("dependencies[%d].task_id is required, or ref in a graph", i)
 	}
-	return e, nil
+	return out, err
 }
 
-// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap to allocate, and longer ones are rare.
+// parentByID parses the task_id of the i-th dependency.
+func parentByID(i int, text string) (task.ID, error) {
+	id, err := task.ParseID(text)
+	if err != nil {
+		return 0, fault.Invalid("dependencies[%d].task_id %q is %v", i, Clip(text), err)
+	}
+	if id == 0 {
+		return 0, fault.Invalid(
+			"dependencies[%d].task_id is not a valid task ID: IDs start at 1", i)
+	}
+	return id, nil
+}
+
+// parentByRef returns the position in the graph that the ref of the i-th dependency names.
+func parentByRef(i int, ref string, refs map[string]uint32) (uint32, error) {
+	if refs == nil {
+		return 0, fault.Invalid("dependencies[%d].ref is only allowed in a graph: use task_id", i)
+	}
+	position := refs[ref]
+	if position == 0 {
+		return 0, fault.Invalid("dependencies[%d].ref %q is not a task in the graph: "+
+			"use a ref from the graph, or task_id for an existing task", i, Clip(ref))
+	}
+	return position, nil
+}
+
+// hasParent reports whether t already depends on the parent of e, under any condition.
+func hasParent(t *task.NewTask, e task.Edge) bool {
+	for _, other := range t.Edges {
+		if other.Parent == e.Parent && other.Member == e.Member {
+			return true
+		}
+	}
+	return e.Parent != 0 && slices.Contains(t.DependsOn, e.Parent)
+}
+
+// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap
+// to allocate. Longer ones are rare, because the Go SDK's batches have at most PartTasks tasks.
 const (
 	minList = 32
 	maxList = 2 * PartTasks
 )
 
+// taskLists holds slices for newList.
+//
+// Invariant: every element of a pooled slice is zero.
 var taskLists = sync.Pool{New: func() any { return new([]task.NewTask) }}
 
 // newList returns n empty tasks.
@@ -398,7 +496,8 @@ func newList(n int) []task.NewTask {
 	return (*list)[:n]
 }
 
-// Reuse returns a slice from NewTasks to the pool. Nothing may still refer to its elements, including a command in flight.
+// Reuse returns a slice from NewTasks to the pool. Nothing may still refer to its elements,
+// including a command in flight.
 func Reuse(list []task.NewTask) {
 	if n := len(list); n < minList || n > maxList {
 		return

@@ -1,7 +1,9 @@
-// Package commands lists every command of the state machine, with how the other packages must treat it.
+// Package commands lists every command of the state machine, with how the other packages must
+// treat it.
 //
-// Outside package task, type switches sort the commands, and the compiler does not report a missing case. Each switch therefore has a test
-// that calls Check. A test in task fails until a new opcode has a row here.
+// Outside package task, type switches sort the commands, and the compiler does not report a
+// missing case. Each switch therefore has a test that calls Check. A test in task fails until a
+// new opcode has a row here.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package commands
@@ -17,21 +19,26 @@ type Trait uint
 
 // The traits.
 const (
-	// AddsWork creates tasks, or a schedule or batch that will. A full disk or memory budget refuses it.
+	// AddsWork creates tasks, or a schedule or batch that will. A full disk or memory budget
+	// refuses it.
 	AddsWork Trait = 1 << iota
-	// SizedByTasks reserves memory for each of its tasks, of which the sample has two. SizedBySchedule reserves that of a schedule's ticks.
-	// Any other command reserves that of one task.
+	// SizedByTasks reserves memory for each of its tasks, of which the sample has two. By
+	// default, a command reserves that of one task.
 	SizedByTasks
+	// SizedBySchedule reserves the memory of a schedule's ticks.
 	SizedBySchedule
 	// HasShare uses memory that has a limit of its own, apart from the backlog.
 	HasShare
 	// RecordsErrors may add an error or a progress message to a task.
 	RecordsErrors
-	// Enqueues lists new tasks in its field Tasks, and returns their IDs. Its entry may also lease them.
+	// Enqueues lists new tasks in its field Tasks, and returns their IDs. Its entry may also
+	// lease them.
 	Enqueues
-	// ReplayCreates only creates tasks, so it is applied even if it names a task whose ID is uncertain after 'rowlock cluster set-aside'.
+	// ReplayCreates only creates tasks, so it is applied even if it names a task whose ID is
+	// uncertain after 'rowlock cluster set-aside'.
 	ReplayCreates
-	// ShowsCounter has a value, other than a task ID, that shows how far its proposer had applied the log.
+	// ShowsCounter has a value, other than a task ID, that shows how far its proposer had
+	// applied the log.
 	ShowsCounter
 	// Owned has the caller in its field Owner.
 	Owned
@@ -47,15 +54,27 @@ type Sample struct {
 
 // All returns a sample for each opcode.
 func All() []Sample {
-	two := func() []task.NewTask { return []task.NewTask{{Queue: "q"}, {Queue: "q"}} }
+	// Each sample gets its own tasks, so that a test may change them.
+	one := func() *task.NewTask { return &task.NewTask{Queue: "q"} }
+	two := func() []task.NewTask { return []task.NewTask{*one(), *one()} }
+
+	weighted := task.QueueSettings{FairWeights: make([]task.KeyWeight, 1)}
+	keyLimit := task.KeyChange{SetMaxRunning: true, Limits: task.KeyLimits{MaxRunning: 1}}
+
 	return []Sample{
-		{&task.Enqueue{Producer: 1, Tasks: two()}, AddsWork | SizedByTasks | Enqueues | ReplayCreates | ShowsCounter | Owned | ForTeams},
+		{
+			&task.Enqueue{Producer: 1, Tasks: two()},
+			AddsWork | SizedByTasks | Enqueues | ReplayCreates | ShowsCounter | Owned | ForTeams,
+		},
 		{&task.OpenProducer{}, Owned},
 		{&task.OpenSession{}, HasShare | ForTeams},
 		{&task.CloseSession{}, ForTeams},
 		{&task.ExpireSessions{}, RecordsErrors},
 		{&task.Lease{Session: 1}, ShowsCounter},
-		{&task.Finish{Outcomes: []task.Outcome{{Token: 1}}}, RecordsErrors | ShowsCounter | ForTeams},
+		{
+			&task.Finish{Outcomes: []task.Outcome{{Token: 1}}},
+			RecordsErrors | ShowsCounter | ForTeams,
+		},
 		{&task.Progress{}, RecordsErrors},
 		{&task.Cancel{}, ForTeams},
 		{&task.Retry{}, ForTeams},
@@ -64,7 +83,7 @@ func All() []Sample {
 		{&task.Reset{}, ForTeams},
 		{&task.Reschedule{}, ForTeams},
 		{&task.Move{}, ForTeams},
-		{&task.SetQueue{Settings: task.QueueSettings{FairWeights: make([]task.KeyWeight, 1)}}, HasShare | ForTeams},
+		{&task.SetQueue{Settings: weighted}, HasShare | ForTeams},
 		{&task.SetQueueMode{}, ForTeams},
 		{&task.PurgeQueue{}, ForTeams},
 		{&task.Tick{}, RecordsErrors},
@@ -81,12 +100,18 @@ func All() []Sample {
 		{&task.StartOperation{}, ForTeams},
 		{&task.StepOperation{}, 0},
 		{&task.AbortOperation{}, ForTeams},
-		{&task.EnqueueGraph{Tasks: two()}, AddsWork | SizedByTasks | Enqueues | ReplayCreates | ForTeams},
+		{
+			&task.EnqueueGraph{Tasks: two()},
+			AddsWork | SizedByTasks | Enqueues | ReplayCreates | ForTeams,
+		},
 		{&task.CancelWorkflow{}, ForTeams},
 		{&task.CreateBatch{}, AddsWork | ForTeams},
 		{&task.CloseBatch{}, ForTeams},
 		{&task.CancelBatch{}, ForTeams},
-		{&task.ImportTasks{Next: 1 << 20, Tasks: make([]task.ImportedTask, 2)}, AddsWork | SizedByTasks | ReplayCreates | ShowsCounter},
+		{
+			&task.ImportTasks{Next: 1 << 20, Tasks: make([]task.ImportedTask, 2)},
+			AddsWork | SizedByTasks | ReplayCreates | ShowsCounter,
+		},
 		{&task.NoteArchived{Index: 1}, ShowsCounter},
 		{&task.ResumeCluster{}, 0},
 		{&task.DrainSession{}, ForTeams},
@@ -101,8 +126,11 @@ func All() []Sample {
 		{&task.EvictFinished{}, 0},
 		{&task.Correct{}, ForTeams},
 		{&task.LimitErrorDetail{}, 0},
-		{&task.WriteJournal{Writes: []task.JournalWrite{{Child: &two()[0]}, {}}}, AddsWork | SizedByTasks | ForTeams},
-		{&task.Signal{Queue: "q", Start: &two()[0]}, AddsWork | HasShare | ForTeams},
+		{
+			&task.WriteJournal{Writes: []task.JournalWrite{{Child: one()}, {}}},
+			AddsWork | SizedByTasks | ForTeams,
+		},
+		{&task.Signal{Queue: "q", Start: one()}, AddsWork | HasShare | ForTeams},
 		{&task.Rewind{}, ForTeams},
 		{&task.AuditGroup{}, 0},
 		{&task.RewindTime{}, 0},
@@ -113,7 +141,7 @@ func All() []Sample {
 		{&task.AcknowledgeSchedule{}, ForTeams},
 		{&task.HoldTasks{Target: task.HoldTarget{Scope: task.HoldKey}}, HasShare | ForTeams},
 		{&task.LiftHold{}, ForTeams},
-		{&task.SetKeyLimits{Keys: []task.KeyChange{{SetMaxRunning: true, Limits: task.KeyLimits{MaxRunning: 1}}}}, HasShare | ForTeams},
+		{&task.SetKeyLimits{Keys: []task.KeyChange{keyLimit}}, HasShare | ForTeams},
 		{&task.RecordRenewer{}, 0},
 	}
 }
@@ -121,9 +149,11 @@ func All() []Sample {
 // Check fails the test unless has is true for exactly the commands with the trait.
 func Check(t *testing.T, trait Trait, has func(task.Command) bool) {
 	t.Helper()
-	for _, s := range All() {
-		if got, want := has(s.Command), s.Traits&trait != 0; got != want {
-			t.Errorf("%T: got %v, but test/commands says %v", s.Command, got, want)
+	for _, sample := range All() {
+		got := has(sample.Command)
+		want := sample.Traits&trait != 0
+		if got != want {
+			t.Errorf("%T: got %v, but test/commands says %v", sample.Command, got, want)
 		}
 	}
 }

@@ -19,43 +19,65 @@ import (
 )
 
 const (
-	// deadlineSlack is added to the idle timeout, so that most requests need not move the deadline.
+	// deadlineSlack is added to the idle timeout, so that the deadline moves at most once in
+	// this time instead of for every request. A client still has at least
+	// enqueuewire.ServerIdle.
 	deadlineSlack = 5 * time.Second
-	// keptBuffer is the largest write buffer that is kept for the next response.
+
+	// closingTimeout bounds the write of the Closing frame, so that a client that does not read
+	// cannot hold up a shutdown.
+	closingTimeout = time.Second
+
+	// keptBuffer is the largest write buffer that is kept for the next response. It equals
+	// bufio's read buffer, so an idle connection holds at most 8 KiB in the two.
 	keptBuffer = 4 << 10
 )
 
-// conn is one enqueue connection. A single goroutine reads a request, handles it and writes the response.
+// conn is one enqueue connection. A single goroutine reads a request, handles it and writes the
+// response.
+//
+// Invariant: Closing is sent only if every request that may have been applied has had its
+// response. A client that receives it knows that its outstanding request had no effect.
 type conn struct {
 	network net.Conn
 	cfg     *Config
-	in      *bufio.Reader
-	out     []byte
-	call    call
+
+	// Owned by the goroutine that calls serve.
+	in   *bufio.Reader
+	out  []byte // always empty; frames are built in its capacity
+	call call
 
 	mu       sync.Mutex // guards the fields below, and the connection's deadlines
 	extended time.Time  // when the deadline was last moved
-	ending   bool
+	ending   bool       // once set, extend no longer moves the deadline
 }
 
 func newConn(network net.Conn, cfg *Config) *conn {
 	return &conn{network: network, cfg: cfg, in: bufio.NewReader(network)}
 }
 
+// serve handles requests until the connection ends, and closes it.
 func (c *conn) serve(ctx context.Context) {
 	defer c.network.Close()
+
 	ctx, ok := c.open(ctx) // within the deadline of the handshake
-	for ok && c.extend() {
+	if !ok {
+		return
+	}
+
+	for c.extend() {
 		kind, size, err := enqueuewire.ReadHeader(c.in, enqueuewire.MaxRequest)
 		if err != nil || kind != enqueuewire.Request {
 			break
 		}
-		ok = c.respond(ctx, size)
+		settled := c.respond(ctx, size)
+		if !settled {
+			return
+		}
 	}
-	if ok {
-		_ = c.network.SetWriteDeadline(time.Now().Add(time.Second))
-		c.send(enqueuewire.AppendText(c.out, enqueuewire.Closing, ""))
-	}
+
+	_ = c.network.SetWriteDeadline(time.Now().Add(closingTimeout))
+	c.send(enqueuewire.AppendText(c.out, enqueuewire.Closing, ""))
 }
 
 // open authenticates the client, and returns the context of its requests.
@@ -67,52 +89,82 @@ func (c *conn) open(ctx context.Context) (context.Context, bool) {
 	if err != nil || kind != enqueuewire.Open {
 		return nil, false
 	}
+
+	// The handlers expect the context of a gRPC request.
 	md := metadata.MD{}
 	if len(authorization) > 0 {
 		md.Set("authorization", string(authorization))
 	}
-	ctx = grpc.NewContextWithServerTransportStream(metadata.NewIncomingContext(ctx, md), &c.call)
+	ctx = metadata.NewIncomingContext(ctx, md)
+	ctx = grpc.NewContextWithServerTransportStream(ctx, &c.call)
+
 	if err := c.cfg.Authenticate(ctx); err != nil {
 		c.sendStatus(err)
 		return nil, false
 	}
-	return ctx, c.send(enqueuewire.AppendText(c.out, enqueuewire.Ready, ""))
+	ready := enqueuewire.AppendText(c.out, enqueuewire.Ready, "")
+	return ctx, c.send(ready)
 }
 
-// respond handles a request. It returns false if the request may have been applied without a response, which rules out Closing.
+// respond handles a request. It returns false if the request may have been applied without a
+// response, which rules out Closing.
 func (c *conn) respond(ctx context.Context, size int) bool {
-	memory, req := c.cfg.Budget.NewRequest(), &pb.EnqueueRequest{}
+	memory := c.cfg.Budget.NewRequest()
+	req := &pb.EnqueueRequest{}
 	body := &io.LimitedReader{R: c.in, N: int64(size)}
 	if err := memory.ReadSized(ctx, body, c, req); err != nil {
 		memory.Release()
-		if _, lost := io.Copy(io.Discard, body); lost != nil || body.N > 0 {
-			c.drain()
-			return true
-		}
-		return c.sendStatus(c.cfg.Reject(ctx, err))
+		return c.reject(ctx, body, err)
 	}
+
 	c.call.leader = ""
 	resp, err := c.cfg.Enqueue(ctx, req)
-	memory.Release()
+	memory.Release() // before the write, so that a slow reader cannot hold the memory
 	if err != nil {
 		if status.Code(err) == codes.Unauthenticated {
-			c.drain()
+			c.drain() // only a new connection can present another token
 		}
 		return c.sendStatus(err)
 	}
+	return c.sendResponse(resp)
+}
+
+// reject refuses a request that could not be read, and returns the result for respond.
+func (c *conn) reject(ctx context.Context, body *io.LimitedReader, cause error) bool {
+	// The next frame starts after the rest of the body.
+	_, err := io.Copy(io.Discard, body)
+	if err != nil || body.N > 0 {
+		c.drain()
+		return true // Closing tells the client that the request had no effect
+	}
+	return c.sendStatus(c.cfg.Reject(ctx, cause))
+}
+
+// sendResponse sends a response, after the leader's address if the request was forwarded. It
+// reports whether it succeeded.
+func (c *conn) sendResponse(resp *pb.EnqueueResponse) bool {
 	frames := c.out
 	if c.call.leader != "" {
 		frames = enqueuewire.AppendText(frames, enqueuewire.Leader, c.call.leader)
 	}
-	frames, err = enqueuewire.AppendMessage(frames, enqueuewire.Response, resp)
-	return err == nil && c.send(frames)
+	frames, err := enqueuewire.AppendMessage(frames, enqueuewire.Response, resp)
+	if err != nil {
+		return false
+	}
+	return c.send(frames)
 }
 
+// sendStatus sends an error as a gRPC status, and reports whether it succeeded.
 func (c *conn) sendStatus(failure error) bool {
-	frame, err := enqueuewire.AppendMessage(c.out, enqueuewire.Status, status.Convert(failure).Proto())
-	return err == nil && c.send(frame)
+	message := status.Convert(failure).Proto()
+	frame, err := enqueuewire.AppendMessage(c.out, enqueuewire.Status, message)
+	if err != nil {
+		return false
+	}
+	return c.send(frame)
 }
 
+// send writes frames that were appended to c.out, and reports whether it succeeded.
 func (c *conn) send(frames []byte) bool {
 	if cap(frames) <= keptBuffer {
 		c.out = frames[:0]
@@ -121,15 +173,20 @@ func (c *conn) send(frames []byte) bool {
 	return err == nil
 }
 
-// extend extends the deadline for the client's next request. It returns false if the connection is ending.
+// extend extends the deadline for the client's next request. It returns false if the connection
+// is ending.
 func (c *conn) extend() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.ending && time.Since(c.extended) > deadlineSlack {
+
+	if c.ending {
+		return false
+	}
+	if time.Since(c.extended) > deadlineSlack {
 		c.extended = time.Now()
 		_ = c.network.SetDeadline(c.extended.Add(enqueuewire.ServerIdle + deadlineSlack))
 	}
-	return !c.ending
+	return true
 }
 
 // drain ends the connection after the request that is being handled.
@@ -138,14 +195,16 @@ func (c *conn) drain() { c.end(c.network.SetReadDeadline) }
 // Abort implements intake.Aborter. It also interrupts a write.
 func (c *conn) Abort() { c.end(c.network.SetDeadline) }
 
+// end marks the connection as ending, and interrupts the calls that setDeadline applies to.
 func (c *conn) end(setDeadline func(time.Time) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ending = true
-	_ = setDeadline(time.Unix(1, 0))
+	_ = setDeadline(time.Unix(1, 0)) // a deadline in the past interrupts a blocked call
 }
 
-// call is the grpc.ServerTransportStream of the current request. It keeps the leader's address from the response header.
+// call is the grpc.ServerTransportStream of the current request. It keeps the leader's address
+// from the response header.
 type call struct{ leader string }
 
 func (*call) Method() string { return pb.TaskService_Enqueue_FullMethodName }
@@ -158,4 +217,5 @@ func (c *call) SetHeader(md metadata.MD) error {
 }
 
 func (c *call) SendHeader(md metadata.MD) error { return c.SetHeader(md) }
-func (*call) SetTrailer(metadata.MD) error      { return nil }
+
+func (*call) SetTrailer(metadata.MD) error { return nil }

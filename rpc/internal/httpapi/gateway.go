@@ -27,25 +27,34 @@ import (
 
 // dialGateway opens the connections to the gRPC server in this process.
 func (s *Server) dialGateway() (*members.Lanes, error) {
-	conn, err := members.NewLanes(s.cfg.LongPerConn, s.cfg.LongRequests, func() (*grpc.ClientConn, error) {
-		return grpc.NewClient("passthrough:///rowlock",
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }),
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage)),
-		)
-	})
+	lanes, err := members.NewLanes(s.cfg.LongPerConn, s.cfg.LongRequests, s.dialInProcess)
 	if err != nil {
 		return nil, fmt.Errorf("api: gateway: %w", err)
 	}
-	conn.ShareBy(func(ctx context.Context) task.Team {
+
+	// Teams share the limit on long requests. The guard finds the team in incoming metadata,
+	// but here the request is still outgoing.
+	lanes.ShareBy(func(ctx context.Context) task.Team {
 		md, _ := metadata.FromOutgoingContext(ctx)
-		return s.cfg.Guard.Team(metadata.NewIncomingContext(ctx, md), access.Clients)
+		incoming := metadata.NewIncomingContext(ctx, md)
+		return s.cfg.Guard.Team(incoming, access.Clients)
 	})
-	return conn, nil
+	return lanes, nil
 }
 
-// serveAPI handles every route of a gRPC method. It calls the gRPC server in process, so that HTTP requests pass the same interceptors
-// and limits.
+// dialInProcess opens one connection to the gRPC server. It never leaves the process, so it
+// needs no TLS.
+func (s *Server) dialInProcess() (*grpc.ClientConn, error) {
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
+	return grpc.NewClient("passthrough:///rowlock",
+		grpc.WithContextDialer(dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage)),
+	)
+}
+
+// serveAPI handles every route of a gRPC method. It calls the gRPC server in process, so that
+// HTTP requests pass the same interceptors and limits.
 func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength > MaxBody {
 		drainUnlessExpecting(w, r, maxOversized)
@@ -53,10 +62,12 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	dropEmptyObject(r)
+
 	route, parameter := findRoute(w, r)
 	if route == nil {
 		return
 	}
+
 	response, err := s.handle(w, r, route, parameter)
 	if err != nil {
 		refuse(w, err)
@@ -65,16 +76,16 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	respond(w, response)
 }
 
-// handle decodes a request and returns its response. The request's memory is released before the response is written, so that a client
-// cannot hold it by reading slowly.
-func (s *Server) handle(w http.ResponseWriter, r *http.Request, route *route, parameter string) (proto.Message, error) {
-	ctx := r.Context()
-	if _, limited := r.Header["Grpc-Timeout"]; limited {
-		var err error
-		if ctx, err = runtime.AnnotateContext(ctx, runtime.NewServeMux(), r, route.method); err != nil { // only for its deadline
-			return nil, err
-		}
+// handle decodes a request and returns its response. The request's memory is released before
+// the response is written, so that a client cannot hold it by reading slowly.
+func (s *Server) handle(
+	w http.ResponseWriter, r *http.Request, route *route, parameter string,
+) (proto.Message, error) {
+	ctx, err := contextOf(r, route)
+	if err != nil {
+		return nil, err
 	}
+
 	memory := s.cfg.Budget.NewRequest()
 	defer memory.Release()
 	request, err := route.decode(w, r, memory, parameter, &s.ignored)
@@ -84,44 +95,72 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request, route *route, pa
 	if err := intake.CheckSize(int64(proto.Size(request))); err != nil {
 		return nil, err
 	}
-	if !members.IsLong(route.method, request) { // gRPC limits the long requests
-		return s.cfg.Direct(metadata.NewIncomingContext(ctx, metadataOf(r)), route.method, request)
+
+	// A short request skips the connection, which serves about 30% more enqueues (ADR 22).
+	if !members.IsLong(route.method, request) {
+		ctx = metadata.NewIncomingContext(ctx, metadataOf(r))
+		return s.cfg.Direct(ctx, route.method, request)
 	}
+
+	// A long request takes the connection, which limits how many can wait.
+	ctx = metadata.NewOutgoingContext(ctx, metadataOf(r))
 	response := route.response.New().Interface()
-	return response, s.gateway.Invoke(metadata.NewOutgoingContext(ctx, metadataOf(r)), route.method, request, response)
+	err = s.gateway.Invoke(ctx, route.method, request, response)
+	return response, err
+}
+
+// contextOf returns a request's context, with the deadline from its Grpc-Timeout header if it
+// has one.
+func contextOf(r *http.Request, route *route) (context.Context, error) {
+	if _, ok := r.Header["Grpc-Timeout"]; !ok {
+		return r.Context(), nil
+	}
+	return runtime.AnnotateContext(r.Context(), runtime.NewServeMux(), r, route.method)
 }
 
 // passedHeaders are the HTTP headers that the API uses, with their gRPC metadata keys.
-var passedHeaders = [][2]string{
-	{"Authorization", "authorization"}, {"Traceparent", "traceparent"}, {"Tracestate", "tracestate"}, {"Rowlock-Reason", access.ReasonHeader},
+var passedHeaders = []struct{ header, key string }{
+	{"Authorization", "authorization"},
+	{"Traceparent", "traceparent"},
+	{"Tracestate", "tracestate"},
+	{"Rowlock-Reason", access.ReasonHeader},
 }
 
-// metadataOf returns the client's address and the passed headers, without values that gRPC does not allow.
+// metadataOf returns the client's address and the passed headers, without values that gRPC does
+// not allow.
 func metadataOf(r *http.Request) metadata.MD {
 	md := metadata.MD{}
-	for _, names := range passedHeaders {
-		if values := slices.DeleteFunc(slices.Clone(r.Header[names[0]]), unprintable); len(values) > 0 {
-			md[names[1]] = values
+	for _, passed := range passedHeaders {
+		values := slices.Clone(r.Header[passed.header])
+		values = slices.DeleteFunc(values, unprintable)
+		if len(values) > 0 {
+			md[passed.key] = values
 		}
 	}
-	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil && !unprintable(host) {
+
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	if err == nil && !unprintable(host) {
 		md["x-forwarded-for"] = []string{host}
 	}
 	return md
 }
 
+// unprintable reports whether text has a character other than printable ASCII.
 func unprintable(text string) bool {
 	return strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' })
 }
 
-// maxPooledResponse is the size of the largest response buffer that is reused.
+// maxPooledResponse is the size of the largest response buffer that is reused. A response can
+// have megabytes of payloads, which the pool would otherwise keep for small responses.
 const maxPooledResponse = 256 << 10
 
 var responseBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
+// respond writes a successful response as JSON.
 func respond(w http.ResponseWriter, response proto.Message) {
 	buffer := responseBuffers.Get().(*[]byte)
 	defer responseBuffers.Put(buffer)
+
 	text, err := encode((*buffer)[:0], response)
 	if err != nil {
 		refuse(w, status.Errorf(codes.Internal, "cannot encode the response: %v", err))
@@ -130,7 +169,9 @@ func respond(w http.ResponseWriter, response proto.Message) {
 	if cap(text) <= maxPooledResponse {
 		*buffer = text
 	}
+
 	header := w.Header()
-	header["Content-Type"], header["Content-Length"] = []string{"application/json"}, []string{strconv.Itoa(len(text))}
+	header["Content-Type"] = []string{"application/json"}
+	header["Content-Length"] = []string{strconv.Itoa(len(text))}
 	write(w, text)
 }

@@ -9,30 +9,37 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Commands authorizes commands that are about to be proposed. All their references are resolved in one read; commands that name
-// only queues need none.
+// Commands authorizes commands that are about to be proposed. All their references are resolved
+// in one read; commands that name only queues need none.
 func (p *Permit) Commands(ctx context.Context, commands ...task.Command) error {
-	if p == nil {
+	if p == nil { // the caller is unrestricted
 		return nil
 	}
 	if denial := p.denial.Load(); denial != nil {
-		return *denial
+		return *denial // an earlier denial of this request is final
 	}
+
 	var refs references
 	for _, c := range commands {
 		if err := p.collect(&refs, c); err != nil {
 			return p.decide(err)
 		}
 	}
-	return p.decide(p.authorize(ctx, &refs))
+	err := p.authorize(ctx, &refs)
+	return p.decide(err)
 }
 
-// collect checks the queues that a command names and adds its other references to refs.
+// collect checks the queues that a command names. It adds the other resources, such as tasks
+// and schedules, to refs, because their queues must be looked up in the state.
+//
+// Invariant: a command without a case is denied, so a new command is closed to restricted
+// callers until it is listed here.
 func (p *Permit) collect(refs *references, command task.Command) error {
 	switch c := command.(type) {
 	case *task.Request:
 		return p.collect(refs, c.Command)
 
+	// Tasks.
 	case *task.Enqueue:
 		return p.newTasks(refs, c.Tasks)
 	case *task.EnqueueGraph:
@@ -63,6 +70,7 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 			refs.tasks = append(refs.tasks, r.ID)
 		}
 
+	// Workflows, batches and bulk operations.
 	case *task.CancelWorkflow:
 		refs.add(p.workflowID(c.ID))
 	case *task.CreateBatch:
@@ -76,11 +84,9 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	case *task.AbortOperation:
 		refs.add(p.operationID(c.ID))
 
+	// Queues.
 	case *task.SetQueue:
-		if err := p.queue(p.Method, c.Queue); err != nil || c.Settings.DeadLetterQueue == "" {
-			return err
-		}
-		return p.queue(p.Produce, c.Settings.DeadLetterQueue)
+		return p.setQueue(c)
 	case *task.SetQueueMode:
 		return p.queue(p.Method, c.Queue)
 	case *task.HoldTasks:
@@ -94,14 +100,9 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	case *task.DeleteQueue:
 		return p.queue(p.Method, c.Queue)
 
+	// Schedules.
 	case *task.PutSchedule:
-		refs.add(p.scheduleName(c.Name))
-		s := &task.Schedule{Template: c.Template, Group: c.Group}
-		for _, queue := range append(s.Queues(), s.FailureQueues()...) {
-			if err := p.queue(p.Method, queue); err != nil {
-				return err
-			}
-		}
+		return p.putSchedule(refs, c)
 	case *task.DeleteSchedule:
 		refs.add(p.scheduleName(c.Name))
 	case *task.SetSchedulePaused:
@@ -113,6 +114,7 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	case *task.BackfillSchedule:
 		refs.add(p.scheduleName(c.Name))
 
+	// Workers.
 	case *task.OpenSession:
 		for _, q := range c.Queues {
 			if err := p.queue(p.Method, q.Queue); err != nil {
@@ -127,15 +129,10 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 		for i := range c.Outcomes {
 			refs.add(p.leasedTask(c.Outcomes[i].ID))
 		}
+
+	// Durable steps.
 	case *task.WriteJournal:
-		for i := range c.Writes {
-			refs.tasks = append(refs.tasks, c.Writes[i].ID)
-			if child := c.Writes[i].Child; child != nil {
-				if err := p.newTask(refs, child); err != nil {
-					return err
-				}
-			}
-		}
+		return p.writeJournal(refs, c)
 	case *task.Signal:
 		return p.signal(refs, c)
 	case *task.Rewind:
@@ -151,6 +148,50 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	return nil
 }
 
+// setQueue checks a queue and its dead-letter queue. Sending dead letters there amounts to
+// enqueueing.
+func (p *Permit) setQueue(c *task.SetQueue) error {
+	if err := p.queue(p.Method, c.Queue); err != nil {
+		return err
+	}
+	if c.Settings.DeadLetterQueue == "" {
+		return nil
+	}
+	return p.queue(p.Produce, c.Settings.DeadLetterQueue)
+}
+
+// putSchedule checks the queues of the new schedule, and adds the schedule that it may replace
+// to refs.
+func (p *Permit) putSchedule(refs *references, c *task.PutSchedule) error {
+	refs.add(p.scheduleName(c.Name))
+
+	schedule := &task.Schedule{Template: c.Template, Group: c.Group}
+	queues := append(schedule.Queues(), schedule.FailureQueues()...)
+	for _, queue := range queues {
+		if err := p.queue(p.Method, queue); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeJournal adds the writing tasks to refs, and checks the children that they spawn.
+func (p *Permit) writeJournal(refs *references, c *task.WriteJournal) error {
+	for i := range c.Writes {
+		write := &c.Writes[i]
+		refs.tasks = append(refs.tasks, write.ID)
+		if write.Child == nil {
+			continue
+		}
+		if err := p.newTask(refs, write.Child); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newTasks checks the tasks of an enqueue. Debouncing changes an existing task, so it needs a
+// further check.
 func (p *Permit) newTasks(refs *references, tasks []task.NewTask) error {
 	for i := range tasks {
 		if err := p.newTask(refs, &tasks[i]); err != nil {
@@ -163,6 +204,7 @@ func (p *Permit) newTasks(refs *references, tasks []task.NewTask) error {
 	return nil
 }
 
+// callbacks checks the callbacks of a batch. Those that are not set are nil.
 func (p *Permit) callbacks(refs *references, callbacks []*task.NewTask) error {
 	for _, t := range callbacks {
 		if t == nil {
@@ -175,13 +217,16 @@ func (p *Permit) callbacks(refs *references, callbacks []*task.NewTask) error {
 	return nil
 }
 
+// newTask checks the queues of a new task, and adds the existing tasks and the batch that it
+// names to refs.
 func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	if t.IsRefused() { // the command is being proposed again
 		return nil
 	}
+
 	refs.parents = append(refs.parents, t.DependsOn...)
 	for _, e := range t.Edges {
-		if e.Member == 0 {
+		if e.Member == 0 { // an existing task, not one of the same graph
 			refs.parents = append(refs.parents, e.Parent)
 		}
 	}
@@ -191,8 +236,13 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	if t.RetryOf != 0 {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
-	if option := linkingOption(t); option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
-		return fault.New(codes.PermissionDenied, "denied", "%s may not use %s in queue %q: that involves other tasks, and requires the producer role",
+
+	// A caller who may not enqueue here at all gets the denial from queuesOf instead.
+	option := linkingOption(t)
+	if option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
+		return fault.New(codes.PermissionDenied, "denied",
+			"%s may not use %s in queue %q: "+
+				"that involves other tasks, and requires the producer role",
 			p.Caller, option, t.Queue)
 	}
 	return p.queuesOf(t)
@@ -200,13 +250,17 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 
 // queuesOf authorizes the enqueue of a task, and that of its failure task.
 func (p *Permit) queuesOf(t *task.NewTask) error {
-	if err := p.queue(p.Produce, t.Queue); err != nil || t.OnFailure.Queue == "" {
+	if err := p.queue(p.Produce, t.Queue); err != nil {
 		return err
+	}
+	if t.OnFailure.Queue == "" {
+		return nil
 	}
 	return p.queue(p.Produce, t.OnFailure.Queue)
 }
 
-// linkingOption names an option by which a new task changes or depends on other tasks, or returns "" if it has none.
+// linkingOption names an option by which a new task changes or depends on other tasks, or
+// returns "" if it has none.
 func linkingOption(t *task.NewTask) string {
 	switch {
 	case t.UniqueMode == task.UniqueReplace:
