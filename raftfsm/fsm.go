@@ -15,6 +15,9 @@ import (
 )
 
 // fsm applies the log to the state machine. raft calls it from a single goroutine.
+//
+// Invariant: entries are applied in order, each at most once, and only when they are on this
+// member's disk.
 type fsm struct {
 	replica     *replica
 	proposer    *proposer
@@ -28,117 +31,144 @@ type fsm struct {
 	logger      *slog.Logger
 	metrics     *metrics
 
-	broken    bool // an entry could not be applied, so no later entry may be applied
-	responses []any
+	broken    bool  // an entry could not be applied, so no later entry may be applied
+	responses []any // all nil; reused as the result of ApplyBatch
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
 // Apply implements raft.FSM. raft calls ApplyBatch instead.
-func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
+func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
-// ApplyBatch applies committed entries once they are on this member's disk (see logTail). Results go directly to the callers of Submit, not
-// through raft.
+// ApplyBatch applies committed entries once they are on this member's disk (see logTail).
+// Results go directly to the callers of Submit, not through raft.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	agreed := time.Now()
-	if !f.broken && f.log.tail.waitWritten(logs[len(logs)-1].Index, true) != nil {
-		f.broken = true // the node is stopping
+	if !f.broken {
+		last := logs[len(logs)-1].Index
+		if err := f.log.tail.waitWritten(last, true /* waitForSpace */); err != nil {
+			f.broken = true // the node is stopping
+		}
 	}
 	committed := time.Now()
-	for _, l := range logs {
-		if f.broken || l.Index <= f.replica.applied.index.Load() {
+
+	for _, entry := range logs {
+		// After a restart, raft replays entries that the state file may already include.
+		alreadyApplied := entry.Index <= f.replica.applied.index.Load()
+		if f.broken || alreadyApplied {
 			continue
 		}
-		switch l.Type {
+
+		switch entry.Type {
 		case raft.LogCommand:
-			f.apply(l, agreed, committed)
+			f.apply(entry, agreed, committed)
 		case raft.LogConfiguration:
-			f.replica.configure(l)
+			f.replica.configure(entry)
 		default: // raft passes no other types
 		}
 		if !f.broken {
-			f.replica.applied.advance(l.Index)
+			f.replica.applied.advance(entry.Index)
 		}
 	}
+
+	// raft requires one response per entry.
 	for len(f.responses) < len(logs) {
 		f.responses = append(f.responses, nil)
 	}
 	return f.responses[:len(logs)]
 }
 
-// apply applies a command entry. For metrics, agreed is when raft reported the entry as committed, and committed is when the entry was also
-// on this member's disk.
-func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
-	var ours *batch
-	if h, err := task.ReadHeader(l.Data); err == nil && h.Node == f.proposer.node {
-		ours = f.proposer.take(h.Seq)
+// apply applies a command entry. For metrics, agreed is when raft reported the entry as
+// committed, and committed is when the entry was also on this member's disk.
+func (f *fsm) apply(entry *raft.Log, agreed, committed time.Time) {
+	ours := f.takeBatch(entry)
+	hasCallers := ours != nil
+	if hasCallers {
+		f.metrics.committed(ours.sealed, entry.AppendedAt, agreed, committed)
 	}
-	if ours != nil {
-		f.metrics.committed(ours.sealed, l.AppendedAt, agreed, committed)
-	}
+
+	// Change the state.
 	f.checkpoints.throttle()
 	start := time.Now()
-	out, err := f.replica.apply(l, ours != nil)
+	out, err := f.replica.apply(entry, hasCallers)
 	f.metrics.applySeconds.Observe(time.Since(start).Seconds())
 	if errors.Is(err, task.ErrRestored) {
-		f.skipStale(l, ours, err)
+		f.skipStale(entry, ours, err)
 		return
 	}
 	if err != nil {
-		f.stopAt(l, ours, err)
+		f.stopAt(entry, ours, err)
 		return
 	}
 	f.checkpoints.setDirty(out.dirty)
+
+	// Carry out the effects. No caller gets a result until those that can fail have succeeded.
 	if err := f.enforceChecksum(out.effects.Checksums); err != nil {
-		f.stopAt(l, ours, err)
+		f.stopAt(entry, ours, err)
 		return
 	}
-	leads := f.leadership.applied(ours, &out)
-	if ours != nil {
+	dispatcher := f.leadership.applied(ours, &out)
+	if hasCallers {
 		f.payloads.hydrate(out.results)
 		f.proposer.memory.steps.pauseLeases(out.results)
 	}
-	if out.effects.Image.Timeline != 0 {
-		if err := f.installImage(l, out.effects.Image); err != nil {
-			f.stopAt(l, ours, err)
+	isRestore := out.effects.Image.Timeline != 0
+	if isRestore {
+		if err := f.installImage(entry, out.effects.Image); err != nil {
+			f.stopAt(entry, ours, err)
 			return
 		}
 	}
-	if ours != nil {
-		f.replica.applied.advance(l.Index) // a caller that has its result must see the entry as applied
+
+	// Notify the callers and then the dispatcher, in the order that Dispatcher promises.
+	if hasCallers {
+		f.replica.applied.advance(entry.Index) // a caller with a result must see it as applied
 		ours.deliver(out.results)
 	}
-	if leads != nil {
-		leads.Applied(out.effects)
+	if dispatcher != nil {
+		dispatcher.Applied(out.effects)
 	}
-	if ours != nil {
+	if hasCallers {
 		f.proposer.release(ours)
 	}
 }
 
-// enforceChecksum compares this member's state hashes with the majority's hashes, which an entry has announced.
+// takeBatch returns the batch of an entry that this process proposed, or nil if no caller waits
+// for the entry here. The batch must be delivered or failed, and then released.
+func (f *fsm) takeBatch(entry *raft.Log) *batch {
+	header, err := task.ReadHeader(entry.Data)
+	if err != nil || header.Node != f.proposer.node {
+		return nil // replica.apply reports a damaged header
+	}
+	return f.proposer.take(header.Seq)
+}
+
+// enforceChecksum compares this member's state hashes with the majority's hashes, which an
+// entry has announced.
 func (f *fsm) enforceChecksum(verdicts []task.Checksum) error {
 	for _, v := range verdicts {
-		if err := f.replica.checksums.check(Checksum{Index: v.Agreed, Hash: v.Hash}); err != nil {
+		majority := Checksum{Index: v.Agreed, Hash: v.Hash}
+		if err := f.replica.checksums.check(majority); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// stopAt stops the node at an entry that is corrupt or requires a newer version, because skipping the entry would make this member diverge
-// from the others. It is also called if the entry shows that this member has already diverged.
-func (f *fsm) stopAt(l *raft.Log, ours *batch, err error) {
+// stopAt stops the node at an entry that is corrupt or requires a newer version, because
+// skipping the entry would make this member diverge from the others. It is also called if the
+// entry shows that this member has already diverged.
+func (f *fsm) stopAt(entry *raft.Log, ours *batch, err error) {
 	f.broken = true
-	f.fatal.fail(fmt.Sprintf("apply entry %d of term %d", l.Index, l.Term), err)
+	f.fatal.fail(fmt.Sprintf("apply entry %d of term %d", entry.Index, entry.Term), err)
 	if ours != nil {
 		ours.fail(ErrUnknownOutcome)
 		f.proposer.release(ours)
 	}
 }
 
-// Snapshot implements raft.FSM. It captures no state. Persist later writes a checkpoint, which is at least as recent as this call and
-// records its own position.
+// Snapshot implements raft.FSM. It captures no state. Persist later writes a checkpoint, which
+// is at least as recent as this call and records its own position.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken {
 		return nil, errors.New("the state is behind the log")
@@ -146,58 +176,73 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return localSnapshot{f.checkpoints}, nil
 }
 
-// Restore replaces this member's state with a snapshot from the leader. If it fails before the state file is swapped, nothing has changed
-// and the leader retries. A later failure stops the node, which restarts from the state file that is then on disk.
+// Restore replaces this member's state with a snapshot from the leader. If it fails before the
+// state file is swapped, nothing has changed and the leader retries. A later failure stops the
+// node, which restarts from the state file that is then on disk.
 func (f *fsm) Restore(stream io.ReadCloser) error {
 	defer stream.Close()
+
+	// The snapshot is already in a file, so the stream is not read.
 	received := f.snapshots.take()
 	if received == nil {
 		return errors.New("restore: no state has been received")
 	}
-	// raft never passes an entry to the FSM twice. After installing an older state, this member would permanently lack the entries that it
-	// has applied beyond that state.
-	if at := f.replica.at().Index; received.position.Index < at {
-		return errors.Join(fmt.Errorf("restore: the state is at entry %d, but this member has applied %d",
-			received.position.Index, at), os.Remove(received.path))
+
+	// raft never passes an entry to the FSM twice. After installing an older state, this member
+	// would permanently lack the entries that it has applied beyond that state.
+	applied := f.replica.at().Index
+	if received.position.Index < applied {
+		err := fmt.Errorf("restore: the state is at entry %d, but this member has applied %d",
+			received.position.Index, applied)
+		return errors.Join(err, os.Remove(received.path))
 	}
+
 	err := f.checkpoints.abandon(func() error { return f.install(received) })
 	if err != nil {
 		return err
 	}
+
 	f.metrics.installs.Inc()
 	f.metrics.installSeconds.Observe(time.Since(received.began).Seconds())
-	f.logger.Info("installed the leader's state", "index", received.position.Index, "term", received.position.Term)
+	f.logger.Info("installed the leader's state",
+		"index", received.position.Index, "term", received.position.Term)
 	f.leadership.stateReplaced()
 	return nil
 }
 
+// install swaps the state file for the received one, and loads it. No checkpoint may be running.
 func (f *fsm) install(received *image) error {
 	before := f.store.Position()
 	if err := f.store.Replace(received.path); err != nil {
-		if f.store.Position().Index != before.Index {
+		swapped := f.store.Position().Index != before.Index
+		if swapped {
 			f.fatal.fail("install the leader's state", err)
 		}
 		return err
 	}
-	m, p, err := f.store.Load()
+
+	// The state in memory no longer matches the file, so every error from here on is fatal.
+	machine, position, err := f.store.Load()
 	if err != nil {
 		f.fatal.fail("load the leader's state", err)
 		f.broken = true
 		return err
 	}
-	f.proposer.enterTimeline(m.Timeline().ID)
-	if err := f.log.reconcileSnapshot(p); err != nil {
+	f.proposer.enterTimeline(machine.Timeline().ID)
+	if err := f.log.reconcileSnapshot(position); err != nil {
 		f.fatal.fail("reconcile the raft log with the leader's state", err)
 		f.broken = true
 		return err
 	}
-	f.replica.replace(m, p)
+
+	f.replica.replace(machine, position)
 	return nil
 }
 
 // skipStale skips an entry that was proposed before a restore, and fails its proposals.
-func (f *fsm) skipStale(l *raft.Log, ours *batch, err error) {
-	f.logger.Warn("skipping an entry proposed before the restore", "index", l.Index, "term", l.Term)
+func (f *fsm) skipStale(entry *raft.Log, ours *batch, err error) {
+	f.logger.Warn("skipping an entry proposed before the restore",
+		"index", entry.Index, "term", entry.Term)
 	f.metrics.passedOver.Inc()
 	if ours != nil {
 		ours.fail(err)

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -10,56 +11,101 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// These thresholds are percentages of the memory budget. New tasks are refused at 100 percent.
+// These thresholds are percentages of the memory budget. New tasks are refused at 100 percent,
+// but the tasks that exist still grow: they fail, report progress and record steps. Stopping
+// them would keep the backlog from draining, so the guard instead gives up more as memory
+// fills, starting with what is missed least.
+//
+// There is room above 100 percent because the budget is a third of the usable memory (see
+// Config.memoryBudget). A member sometimes holds two copies of the state, which would take all
+// three thirds at 150 percent. The thresholds approach that ceiling in three steps of 15. Their
+// order matters more than their exact values.
 const (
-	// At evictPercent, records of finished work are evicted until each kind of record takes at most keepPercent of the budget.
-	evictPercent, keepPercent = 75, 6
-	// At crowdedPercent, eviction has not freed enough, because the records are recent. See CrowdedByRecords.
+	// At evictPercent, records of finished work are evicted until each kind takes at most
+	// keepPercent. There are four kinds (workflows, batches, producers and request IDs), so
+	// they keep 4 × 6 = 24 percent.
+	evictPercent = 75
+	keepPercent  = 6
+
+	// At crowdedPercent, eviction has begun but has not freed enough, because the records are
+	// recent. See CrowdedByRecords.
 	crowdedPercent = 80
-	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
-	briefPercent, noDetailPercent = 90, 115
-	// At journalPercent, tasks take turns to run steps, and signals that no task waits for are refused. At singleTurnPercent, there are
-	// fewer turns. At stepRefusalPercent, the steps of tasks without a turn are refused. See stepTurns.
-	journalPercent, singleTurnPercent, stepRefusalPercent = 115, 130, 145
+
+	// At briefPercent, failing tasks record shortened errors. This comes before any task is
+	// refused.
+	briefPercent = 90
+
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
+	// Enqueues therefore stop at about 105 percent, short of the thresholds that follow.
 	overshootPercent = 5
-	// sharePercent limits the memory of worker sessions and, separately, that of fair weights and that of holds and key limits. All are
-	// accepted while memory is full, so that operators can drain the backlog.
-	sharePercent = 25
-	// requestsPercent is how much memory request IDs may take before even recent IDs are evicted. Enqueues alone cannot reach this
-	// threshold.
+
+	// requestsPercent is how much memory request IDs alone may take before even recent IDs are
+	// evicted. A retry could then be applied twice, so enqueues must not be able to reach it.
 	requestsPercent = 110
+
+	// At noDetailPercent, failing tasks record no error details.
+	noDetailPercent = 115
+
+	// At journalPercent, tasks take turns to run steps (see stepTurns), and signals that no
+	// task waits for are refused. At singleTurnPercent, there are fewer turns.
+	journalPercent    = 115
+	singleTurnPercent = 130
+
+	// At stepRefusalPercent, the steps of tasks without a turn are refused. This is the last
+	// resort, because such a step has already run and must run again.
+	stepRefusalPercent = 145
 )
 
-// unsurveyedBytes is how large the state may grow before the leader must know the budgets of the other members. No member can have a
-// smaller budget.
+// sharePercent limits the memory of worker sessions, that of fair weights, and that of holds
+// and key limits. Each needs a limit of its own, because they are accepted while memory is
+// full, so that operators can drain the backlog. Together they take at most 3 × 25 = 75 percent
+// of the budget, which leaves room for tasks.
+const sharePercent = 25
+
+// unsurveyedBytes is how large the state may grow before the leader must know the budgets of
+// the other members. No member can have a smaller budget, because Config.memoryBudget is at
+// least an eighth of the limit.
 const unsurveyedBytes = MinMemoryLimit / 8
 
-// clusterMemory summarizes the memory of all members. Every member holds the whole state, so the smallest budget applies.
+// clusterMemory summarizes the memory of all members. Every member holds the whole state, so
+// the smallest budget applies.
 type clusterMemory struct {
 	budget    uint64 // 0 if unlimited
 	limitedBy string // node ID of the member with that budget
 	heapFull  string // node ID of a member whose heap is nearly full, or empty
-	surveyed  bool   // every member was asked for its budget at least once, by this member or by a leader
+	surveyed  bool   // this member or a leader has asked every member for its budget
 }
 
+// percent returns n percent of the budget, in bytes.
 func (c *clusterMemory) percent(n uint64) uint64 { return c.budget / 100 * n }
 
-// memoryGuard refuses proposals that would grow the state beyond the smallest memory budget of any member.
+// unlimited reports whether there is no budget to enforce.
+func (c *clusterMemory) unlimited() bool { return c.budget == 0 }
+
+// memoryGuard refuses proposals that would grow the state beyond the smallest memory budget of
+// any member. The leader decides before it proposes, because applying an entry must not depend
+// on a member's memory.
+//
+// Invariant: reserved is the sum of the reservations that admit has made and release has not
+// returned. It stands for the growth that replica.footprint does not show yet.
+//
+// Invariant: a clusterMemory is replaced, never changed, so a decision that loads it once sees
+// one budget.
 type memoryGuard struct {
 	replica  *replica
 	cluster  atomic.Pointer[clusterMemory] // set by memoryMonitor
-	reserved atomic.Int64                  // estimated growth by proposals that are admitted but not applied
-	refusals atomic.Uint64
+	reserved atomic.Int64                  // in bytes
+	refusals atomic.Uint64                 // counts ErrNoMemory, for the metrics
 	steps    stepTurns
 	quotas   *quotaGuard
 	sessions sessionShare
 }
 
-func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
+func newMemoryGuard(r *replica, cluster clusterMemory) *memoryGuard {
 	g := &memoryGuard{replica: r, quotas: newQuotaGuard(r)}
-	g.steps.guard, g.steps.now = g, time.Now
-	g.cluster.Store(&c)
+	g.steps.guard = g
+	g.steps.now = time.Now
+	g.cluster.Store(&cluster)
 	return g
 }
 
@@ -68,130 +114,188 @@ func (g *memoryGuard) refusal() error {
 	return g.refusalAt(g.cluster.Load(), g.replica.footprint.Load())
 }
 
-// refusalAt returns an error that wraps ErrNoMemory if a state of the given size may not grow. The error names the largest part of the
-// state, but no queue, because the client may not be allowed to see that queue.
-func (g *memoryGuard) refusalAt(c *clusterMemory, used uint64) error {
-	switch {
-	case c.budget != 0 && used >= c.budget:
-		remedy := nodeerror.MemoryRemedy(memoryParts[g.replica.largestPart.Load()], "")
-		return fmt.Errorf("%w: the backlog needs %s, and the memory limit of member %s allows %s; %s; or raise --memory-limit; "+
-			"see 'rowlock doctor'", ErrNoMemory, mebibytes(used), c.limitedBy, mebibytes(c.budget), remedy)
-	case c.heapFull != "":
-		return fmt.Errorf("%w: the heap of member %s is close to its memory limit, although the backlog needs only %s: %s",
-			ErrNoMemory, c.heapFull, mebibytes(used), nodeerror.HeapRemedy)
+// refusalAt returns an error that wraps ErrNoMemory if a state of the given size may not grow.
+// The error names the largest part of the state, but no queue, because the client may not be
+// allowed to see that queue.
+func (g *memoryGuard) refusalAt(cluster *clusterMemory, used uint64) error {
+	if !cluster.unlimited() && used >= cluster.budget {
+		largest := memoryParts[g.replica.largestPart.Load()]
+		remedy := nodeerror.MemoryRemedy(largest, "")
+		return fmt.Errorf(
+			"%w: the backlog needs %s, and the memory limit of member %s allows %s; "+
+				"%s; or raise --memory-limit; see 'rowlock doctor'",
+			ErrNoMemory, mebibytes(used), cluster.limitedBy, mebibytes(cluster.budget), remedy)
+	}
+	if cluster.heapFull != "" {
+		return fmt.Errorf(
+			"%w: the heap of member %s is close to its memory limit, "+
+				"although the backlog needs only %s: %s",
+			ErrNoMemory, cluster.heapFull, mebibytes(used), nodeerror.HeapRemedy)
 	}
 	return nil
 }
 
-// admit reserves memory for commands of the given encoded size. The caller releases the reservation once the commands are applied or have
-// failed.
-func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err error) {
-	c := g.cluster.Load()
-	if c.budget == 0 {
+// admit reserves memory for commands of the given encoded size. The caller releases the
+// reservation once the commands are applied or have failed.
+func (g *memoryGuard) admit(commands []task.Command, size int) (reserved int64, err error) {
+	cluster := g.cluster.Load()
+	if cluster.unlimited() {
 		return 0, nil
 	}
-	if !creates(cs) && !slices.ContainsFunc(cs, opensProducer) {
-		return 0, g.admitShares(cs, c)
+	growsBacklog := creates(commands) || slices.ContainsFunc(commands, opensProducer)
+	if !growsBacklog {
+		return 0, g.admitShares(commands, cluster)
 	}
-	growth := uint64(size)
-	for _, command := range cs {
-		n, err := g.growth(command, c)
+
+	reserved = int64(size)
+	for _, command := range commands {
+		growth, err := g.growth(command, cluster)
 		if err != nil {
 			return 0, err
 		}
-		growth += n
+		reserved += int64(growth)
 	}
-	ahead := uint64(g.reserved.Add(int64(growth))) - growth
-	used := g.replica.footprint.Load()
-	err = g.refusalAt(c, used)
-	full := err != nil
-	if !full && (used+ahead >= c.percent(100+overshootPercent) || !c.surveyed && used >= unsurveyedBytes) {
-		err = ErrOverloaded // a retry will soon get a definite response
+
+	// Reserve before checking, so that of two concurrent proposals, one sees the other.
+	total := g.reserved.Add(reserved)
+	err = g.checkRoom(cluster, uint64(total-reserved))
+	if err == nil || g.retried(commands) {
+		return reserved, nil
 	}
-	if err == nil || g.retried(cs) {
-		return int64(growth), nil
-	}
-	g.release(int64(growth))
-	if full {
+
+	g.release(reserved)
+	if errors.Is(err, ErrNoMemory) {
 		g.refusals.Add(1)
 	}
 	return 0, err
 }
 
-// CrowdedByRecords reports whether memory is short and much of it holds records of finished work. It is false without quotas.
-func (n *Node) CrowdedByRecords() (crowded bool) {
-	if c := n.memory.cluster.Load(); c.budget != 0 && n.replica.footprint.Load() >= c.percent(crowdedPercent) {
-		n.replica.read(func(m *task.Machine) {
-			crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= c.percent(sharePercent)
-		})
+// release returns a reservation that admit has made.
+func (g *memoryGuard) release(reserved int64) { g.reserved.Add(-reserved) }
+
+// checkRoom decides whether the backlog may grow while earlier proposals have reserved inFlight
+// bytes. It returns ErrNoMemory if memory is full. If that is not known yet, it returns
+// ErrOverloaded, because a retry will soon get a definite response.
+func (g *memoryGuard) checkRoom(cluster *clusterMemory, inFlight uint64) error {
+	used := g.replica.footprint.Load()
+	if err := g.refusalAt(cluster, used); err != nil {
+		return err
 	}
+
+	mayOvershoot := used+inFlight >= cluster.percent(100+overshootPercent)
+	needsSurvey := !cluster.surveyed && used >= unsurveyedBytes
+	if mayOvershoot || needsSurvey {
+		return ErrOverloaded
+	}
+	return nil
+}
+
+// CrowdedByRecords reports whether memory is short and much of it holds records of finished
+// work. It is false without quotas.
+func (n *Node) CrowdedByRecords() (crowded bool) {
+	cluster := n.memory.cluster.Load()
+	if cluster.unlimited() || n.replica.footprint.Load() < cluster.percent(crowdedPercent) {
+		return false
+	}
+
+	// sharePercent is just above the 24 percent that a complete eviction leaves.
+	n.replica.read(func(m *task.Machine) {
+		crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= cluster.percent(sharePercent)
+	})
 	return crowded
 }
 
-func (g *memoryGuard) release(reserved int64) { g.reserved.Add(-reserved) }
-
 // admitShares checks the commands whose memory is limited separately from the backlog.
-func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) error {
-	share := cluster.percent(sharePercent)
-	for _, command := range cs {
-		var refusal error
-		var remedy string
+func (g *memoryGuard) admitShares(commands []task.Command, cluster *clusterMemory) error {
+	for _, command := range commands {
+		var err error
 		switch c := task.Inner(command).(type) {
 		case *task.Signal, *task.CompleteStep:
-			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.awaited(c) && !g.retried(cs) {
+			used := g.replica.footprint.Load()
+			journalsFull := used >= cluster.percent(journalPercent)
+			if journalsFull && !g.awaited(c) && !g.retried(commands) {
 				g.refusals.Add(1)
 				return g.refusalAt(cluster, used)
 			}
 		case *task.OpenSession:
-			if !g.admitsSession(c, share) {
-				refusal, remedy = ErrTooManySessions, "reuse or close sessions ('rowlock workers list')"
-			}
+			err = g.admitSession(c, cluster)
 		case *task.SetQueue:
-			if len(c.Settings.FairWeights) > 0 && !g.admitsWeights(c, share) {
-				refusal, remedy = ErrTooManyWeights, "clear the weights of some queues"
-			}
+			err = g.admitWeights(c, cluster)
 		case *task.HoldTasks:
-			remedy, refusal = g.controlsRefusal(c, c.Team, share)
+			err = g.admitControls(c, c.Team, cluster)
 		case *task.SetKeyLimits:
-			remedy, refusal = g.controlsRefusal(c, c.Team, share)
+			err = g.admitControls(c, c.Team, cluster)
 		}
-		if refusal != nil && !g.retried(cs) {
-			return fmt.Errorf("%w (limit %s on member %s): %s, or raise --memory-limit", refusal, mebibytes(share), cluster.limitedBy, remedy)
+
+		if err != nil && !g.retried(commands) {
+			return err
 		}
 	}
 	return nil
 }
 
-func (g *memoryGuard) admitsSession(c *task.OpenSession, limit uint64) (ok bool) {
-	g.replica.read(func(m *task.Machine) { ok = g.sessions.admits(m, c.Team, limit) })
-	return ok
-}
-
-func (g *memoryGuard) admitsWeights(c *task.SetQueue, limit uint64) (ok bool) {
-	g.replica.read(func(m *task.Machine) { ok = m.AdmitsWeights(c.Team, limit) })
-	return ok
-}
-
-func (g *memoryGuard) controlsRefusal(c task.Command, team task.Team, limit uint64) (remedy string, refusal error) {
+// admitSession checks a new worker session against the share for sessions.
+func (g *memoryGuard) admitSession(c *task.OpenSession, cluster *clusterMemory) error {
+	var fits bool
 	g.replica.read(func(m *task.Machine) {
-		if !m.AdmitsControls(c, team, limit) {
-			remedy, refusal = "lift holds or clear the limits of some keys", ErrTooManyHolds
-		}
+		fits = g.sessions.admits(m, c.Team, cluster.percent(sharePercent))
 	})
-	return remedy, refusal
-}
-
-// awaited reports whether c is a signal that its task waits for. Such a signal adds no entry, and the task cannot finish without it.
-func (g *memoryGuard) awaited(c task.Command) (ok bool) {
-	if signal, is := c.(*task.Signal); is {
-		g.replica.read(func(m *task.Machine) { ok = m.AwaitsSignal(signal) })
+	if fits {
+		return nil
 	}
-	return ok
+	return cluster.shareFull(ErrTooManySessions, "reuse or close sessions ('rowlock workers list')")
 }
 
-// mebibytes formats a size in MiB. It rounds like 'rowlock doctor', so that error messages and that command show the same budget.
+// admitWeights checks a queue's settings against the share for fair weights.
+func (g *memoryGuard) admitWeights(c *task.SetQueue, cluster *clusterMemory) error {
+	if len(c.Settings.FairWeights) == 0 {
+		return nil
+	}
+
+	var fits bool
+	g.replica.read(func(m *task.Machine) {
+		fits = m.AdmitsWeights(c.Team, cluster.percent(sharePercent))
+	})
+	if fits {
+		return nil
+	}
+	return cluster.shareFull(ErrTooManyWeights, "clear the weights of some queues")
+}
+
+// admitControls checks a command against the share for holds and key limits.
+func (g *memoryGuard) admitControls(c task.Command, team task.Team, cluster *clusterMemory) error {
+	var fits bool
+	g.replica.read(func(m *task.Machine) {
+		fits = m.AdmitsControls(c, team, cluster.percent(sharePercent))
+	})
+	if fits {
+		return nil
+	}
+	return cluster.shareFull(ErrTooManyHolds, "lift holds or clear the limits of some keys")
+}
+
+// shareFull adds the limit and a remedy to the error for a share that is full.
+func (c *clusterMemory) shareFull(cause error, remedy string) error {
+	return fmt.Errorf("%w (limit %s on member %s): %s, or raise --memory-limit",
+		cause, mebibytes(c.percent(sharePercent)), c.limitedBy, remedy)
+}
+
+// awaited reports whether c is a signal that its task waits for. Such a signal adds no entry,
+// and the task cannot finish without it.
+func (g *memoryGuard) awaited(c task.Command) (awaited bool) {
+	signal, ok := c.(*task.Signal)
+	if !ok {
+		return false
+	}
+	g.replica.read(func(m *task.Machine) { awaited = m.AwaitsSignal(signal) })
+	return awaited
+}
+
+// mebibytes formats a size in MiB. It rounds like 'rowlock doctor', so that error messages and
+// that command show the same budget.
 func mebibytes(n uint64) string { return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20)) }
 
+// opensProducer reports whether c opens a producer session, which counts toward the backlog.
 func opensProducer(c task.Command) bool {
 	_, ok := task.Inner(c).(*task.OpenProducer)
 	return ok
@@ -211,74 +315,107 @@ func (g *memoryGuard) growth(command task.Command, cluster *clusterMemory) (uint
 		tasks = len(c.Writes)
 	case *task.TriggerSchedule:
 		return g.tickFootprint(c.Name), nil
-	case *task.BackfillSchedule: // a few bytes can ask for thousands of copies of a large template
-		tick, limit := g.tickFootprint(c.Name), cluster.budget/4
-		n := tick * uint64(len(c.Nominals))
-		if n > limit {
-			return 0, fmt.Errorf("%w: the memory limit of member %s allows %d ticks of this schedule per backfill: use a shorter range",
-				ErrTooLarge, cluster.limitedBy, limit/tick)
-		}
-		return n, nil
+	case *task.BackfillSchedule:
+		return g.backfillGrowth(c, cluster)
 	}
 	return uint64(tasks) * task.NewTaskFootprint, nil
 }
 
+// backfillGrowth is growth for a backfill, in which a few bytes can ask for thousands of copies
+// of a large template. It refuses more than a quarter of the budget, so a backfill that is
+// admitted just below 100 percent ends below 125.
+func (g *memoryGuard) backfillGrowth(
+	c *task.BackfillSchedule, cluster *clusterMemory,
+) (uint64, error) {
+	perTick := g.tickFootprint(c.Name)
+	growth := perTick * uint64(len(c.Nominals))
+	limit := cluster.budget / 4
+	if growth > limit {
+		return 0, fmt.Errorf(
+			"%w: the memory limit of member %s allows %d ticks of this schedule per backfill: "+
+				"use a shorter range",
+			ErrTooLarge, cluster.limitedBy, limit/perTick)
+	}
+	return growth, nil
+}
+
+// tickFootprint estimates the bytes that one tick of a schedule allocates.
 func (g *memoryGuard) tickFootprint(schedule string) (n uint64) {
 	g.replica.read(func(m *task.Machine) { n = m.TickFootprint(schedule) })
 	return n
 }
 
-// retried reports whether the commands are retries of requests that were already applied, at least in part. Refusing them would wrongly
-// tell the client that its tasks were not created.
-func (g *memoryGuard) retried(cs []task.Command) (all bool) {
+// retried reports whether the commands are retries of requests that were already applied, at
+// least in part. Refusing them would wrongly tell the client that its tasks were not created.
+func (g *memoryGuard) retried(commands []task.Command) bool {
+	var anyNew bool
 	g.replica.read(func(m *task.Machine) {
-		all = !slices.ContainsFunc(cs, func(c task.Command) bool { return !m.RequestBegun(c) })
+		isNew := func(c task.Command) bool { return !m.RequestBegun(c) }
+		anyNew = slices.ContainsFunc(commands, isNew)
 	})
-	return all
+	return !anyNew
 }
 
-// limitTicks wraps the source of due schedule ticks, so that the ticks of one entry allocate at most about overshootPercent of the budget.
-// The ticks that it leaves out stay due. While new tasks are refused, it leaves out all ticks.
+// limitTicks wraps the source of due schedule ticks, so that the ticks of one entry allocate at
+// most about overshootPercent of the budget. The ticks that it leaves out stay due. While new
+// tasks are refused, it leaves out all ticks.
 func (g *memoryGuard) limitTicks(due func() []task.Command) func() []task.Command {
 	return func() []task.Command {
 		if g.refusal() != nil {
 			return nil
 		}
-		cs, limit := due(), g.cluster.Load().percent(overshootPercent)
-		for _, c := range cs {
-			if fire, ok := c.(*task.FireSchedules); ok && limit != 0 {
-				g.replica.read(func(m *task.Machine) { fire.Ticks = ticksWithin(m, fire.Ticks, limit) })
+
+		commands := due()
+		limit := g.cluster.Load().percent(overshootPercent)
+		if limit == 0 { // there is no budget
+			return commands
+		}
+		for _, command := range commands {
+			if fire, ok := command.(*task.FireSchedules); ok {
+				g.replica.read(func(m *task.Machine) {
+					fire.Ticks = ticksWithin(m, fire.Ticks, limit)
+				})
 			}
 		}
-		return cs
+		return commands
 	}
 }
 
-// ticksWithin returns the shortest prefix of ticks that allocates at least the given bytes, or all of them.
+// ticksWithin returns the shortest prefix of ticks that allocates at least the given bytes, or
+// all of them.
 func ticksWithin(m *task.Machine, ticks []task.ScheduleTick, bytes uint64) []task.ScheduleTick {
 	var sum uint64
 	for i := range ticks {
-		if sum += m.TickFootprint(ticks[i].Schedule); sum >= bytes {
+		sum += m.TickFootprint(ticks[i].Schedule)
+		if sum >= bytes {
 			return ticks[:i+1]
 		}
 	}
 	return ticks
 }
 
-// entryPrefix returns the command that must precede cs in their entry to keep task errors from filling memory, or nil if none is needed.
-func (g *memoryGuard) entryPrefix(cs []task.Command) task.Command {
-	c, used := g.cluster.Load(), g.replica.footprint.Load()
-	if c.budget == 0 || used < c.percent(briefPercent) && c.heapFull == "" || !slices.ContainsFunc(cs, recordsErrors) {
+// entryPrefix returns the command that must precede the given ones in their entry to keep task
+// errors from filling memory, or nil if none is needed. The decision travels in the log, so
+// that all members shorten the same errors.
+func (g *memoryGuard) entryPrefix(commands []task.Command) task.Command {
+	cluster := g.cluster.Load()
+	if cluster.unlimited() {
 		return nil
 	}
-	limit := &task.LimitErrorDetail{Detail: task.DetailBrief}
-	if used >= c.percent(noDetailPercent) {
-		limit.Detail = task.DetailNone
-	}
-	if task.LevelOf(limit) > g.replica.level() {
+	used := g.replica.footprint.Load()
+	nearlyFull := used >= cluster.percent(briefPercent) || cluster.heapFull != ""
+	if !nearlyFull || !slices.ContainsFunc(commands, recordsErrors) {
 		return nil
 	}
-	return limit
+
+	prefix := &task.LimitErrorDetail{Detail: task.DetailBrief}
+	if used >= cluster.percent(noDetailPercent) {
+		prefix.Detail = task.DetailNone
+	}
+	if task.LevelOf(prefix) > g.replica.level() {
+		return nil // an older member could not apply it
+	}
+	return prefix
 }
 
 // recordsErrors reports whether a command may add an error or a progress message to a task.

@@ -17,30 +17,39 @@ import (
 )
 
 const (
-	// maxInFlight bounds the entries in flight. raft's proposal channel holds 64 entries and proposer.watched holds twice maxInFlight, so
-	// neither ever blocks the flusher.
+	// maxInFlight bounds the entries in flight. raft's proposal channel holds 64 entries and
+	// proposer.watched holds twice maxInFlight, so neither ever blocks the flusher.
 	maxInFlight = setaside.MaxInFlight
-	// companionReserve is the number of bytes that each entry reserves for its header and companions.
+
+	// companionReserve is the number of bytes that each entry reserves for its header and
+	// companions. The dispatcher adds at most 32 companions, which take about 1 KiB.
 	companionReserve = 8 << 10
-	// maxProposal is the largest encoded size of the commands in one proposal. From LevelLargeEntries, the limit is maxLargeProposal.
+
+	// maxProposal is the largest encoded size of the commands in one proposal. From
+	// LevelLargeEntries, the limit is maxLargeProposal.
 	maxProposal      = MaxEntryBytes - companionReserve
 	maxLargeProposal = MaxLargeEntryBytes - companionReserve
-	// urgentDivisor lets urgent commands exceed the limits on pending proposals by 1/urgentDivisor.
+
+	// urgentDivisor lets urgent commands exceed the limits on pending proposals by an eighth.
+	// Outcomes and leases then still get through while producers have filled the queue.
 	urgentDivisor = 8
 )
 
-// Dispatcher assigns tasks to workers while this member leads. Its methods must not block, and must not call Propose or Read.
+// Dispatcher assigns tasks to workers while this member leads. Its methods must not block, and
+// must not call Propose or Read.
 type Dispatcher interface {
-	// Companions is called with the commands of an entry that is about to be sealed. It may return more commands, which are appended to the
-	// entry.
-	Companions(cs []task.Command) []Companion
-	// Applied is called for each entry that is applied while this member leads, after the entry's done callbacks.
+	// Companions is called with the commands of an entry that is about to be sealed. It may
+	// return more commands, which are appended to the entry.
+	Companions(commands []task.Command) []Companion
+	// Applied is called for each entry that is applied while this member leads, after the
+	// entry's done callbacks.
 	Applied(eff task.Effects)
 	// Leadership is called when this member starts or stops serving as leader.
 	Leadership(leader bool)
 }
 
-// Companion is a command that the dispatcher adds to an entry. Done is called exactly once, under the same rules as the callback of Submit.
+// Companion is a command that the dispatcher adds to an entry. Done is called exactly once,
+// under the same rules as the callback of Submit.
 type Companion struct {
 	Command task.Command
 	Done    func(task.Result, error)
@@ -48,66 +57,86 @@ type Companion struct {
 
 // proposal is one caller's commands, which must go into the same entry.
 type proposal struct {
-	n       int // number of commands
-	encoded *[]byte
-	done    func([]task.Result, error)
+	n       int                        // number of commands
+	encoded *[]byte                    // a pooled buffer; nil once it is in the entry
+	done    func([]task.Result, error) // receives n results, or an error
 	basedOn proposalTimeline
 	memory  int64 // bytes reserved with the memoryGuard
 	early   bool  // it is accepted before the proposer opens
 }
 
 // batch is a group of proposals that becomes one entry.
+//
+// Invariant: once the batch is sealed, its proposals cover all commands of the entry in order,
+// including prefixes and companions. deliver can therefore divide the results by counting.
 type batch struct {
-	seq       uint64
-	commands  []task.Command
-	prefixes  int // number of commands that the flusher put before them in the entry
 	proposals []proposal
-	bytes     int
-	memory    int64     // bytes reserved by the proposals
-	timeline  uint64    // timeline that all the proposals belong to
-	created   time.Time // when the first proposal was added
-	sealed    time.Time // when the entry was submitted to raft
+	commands  []task.Command // the callers' commands, without prefixes and companions
+	bytes     int            // encoded size of commands
+	memory    int64          // bytes reserved by the proposals
+	timeline  uint64         // timeline that all the proposals belong to
+	created   time.Time      // when the first proposal was added
+
+	// Set by the flusher when it seals the batch.
+	seq      uint64    // identifies the entry among those of this process
+	prefixes int       // number of commands that the flusher put before the callers'
+	sealed   time.Time // when the entry was submitted to raft
 }
 
 // proposer packs commands into entries (group commit) and delivers the results to each caller.
+// A proposal passes through three goroutines:
 //
-// A proposal is always in exactly one of the fields queue, refused and inFlight. The goroutine that removes the proposal from the proposer
-// calls its done callback, so the callback runs exactly once.
+//  1. Its caller encodes it and adds it to the last batch in the queue.
+//  2. The flusher seals the first batch when a slot is free, and submits it to raft.
+//  3. The fsm applies the entry and delivers the results. If raft fails the entry, watch
+//     delivers the error instead.
+//
+// No timer is involved: a batch grows while it waits for a slot (ADR 2 and ADR 6).
+//
+// Invariant: a proposal is in at most one of queue, refused and inFlight. The goroutine that
+// removes it from the proposer calls its done callback, so the callback runs exactly once.
+//
+// Invariant: bytes and commands are the sums over the batches that are queued or hold a slot.
 type proposer struct {
-	config ProposalConfig
+	config ProposalConfig // InFlight changes at run time, and is guarded by mu
 	log    interface {
 		Apply(entry []byte, timeout time.Duration) raft.ApplyFuture
 	}
-	clock      *clock.Clock
-	space      interface{ Admit(size int) error }
-	memory     *memoryGuard
-	metrics    *metrics
-	node       uint64 // random ID of this process, written to the header of its entries
-	wake       chan struct{}
-	watched    chan watched
+	clock   *clock.Clock
+	space   interface{ Admit(size int) error } // refuses new work on a full disk
+	memory  *memoryGuard
+	metrics *metrics
+
+	node       uint64            // random ID of this process, written to its entries' headers
+	wake       chan struct{}     // wakes the flusher
+	watched    chan watched      // from the flusher to watch
 	closed     func() error      // returns the error for proposals while the proposer is closed
 	level      func() uint32     // returns the cluster's feature level
 	dispatcher func() Dispatcher // returns the source of companions, or nil
 	refresh    func()            // brings the agreed time up to date
 
-	random          *rand.ChaCha8 // used only by the flusher
-	seq             uint64        // used only by the flusher
-	recentProposals int           // decaying maximum of proposals per entry; used only by the flusher
+	// Owned by the flusher.
+	random          *rand.ChaCha8 // source of the entries' seeds
+	seq             uint64        // seq of the last sealed batch
+	recentProposals int           // decaying maximum of proposals per entry
 	yield           func()        // lets other goroutines run
 
 	mu       sync.Mutex // guards the fields below
 	leads    bool       // whether proposals are accepted
-	timeline uint64     // current timeline of the state
 	ended    bool       // the flusher has exited, so the proposer cannot reopen
-	queue    []*batch
-	inFlight map[uint64]*batch
-	slots    int // entries in flight, limited by config.InFlight
-	pauses   int // leadership transfers in progress; no entry is sealed while positive
+	timeline uint64     // current timeline of the state
+	pauses   int        // leadership transfers in progress; no entry is sealed while positive
+
+	queue    []*batch          // oldest first; only the last one grows
+	inFlight map[uint64]*batch // by seq
 	refused  []refusal
-	bytes    int // total size of the queued and in-flight commands
-	commands int
+
+	slots    int // batches between sealNext and release, limited by config.InFlight
+	bytes    int // limited by config.PendingBytes
+	commands int // limited by config.PendingCommands
 }
 
+// refusal is a rejected proposal whose callback has not run yet.
 type refusal struct {
 	done func([]task.Result, error)
 	err  error
@@ -119,81 +148,135 @@ type watched struct {
 	future raft.ApplyFuture
 }
 
-// submit queues commands that stay adjacent in one entry. While the node is running, it never calls done on the caller's goroutine.
-func (p *proposer) submit(cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	p.submitSeen(cs, proposalTimeline{}, urgent, done)
+// submit queues commands that stay adjacent in one entry. While the node is running, it never
+// calls done on the caller's goroutine.
+func (p *proposer) submit(commands []task.Command, urgent bool, done func([]task.Result, error)) {
+	p.submitSeen(commands, proposalTimeline{}, urgent, done)
 }
 
-// submitSeen is like submit, but fails with ErrRestored if the timeline is no longer the one that s requires.
-func (p *proposer) submitSeen(cs []task.Command, s proposalTimeline, urgent bool, done func([]task.Result, error)) {
-	switch err := p.enqueue(cs, s, urgent, done); {
-	case err == nil:
-	case p.refuse(done, err):
-		p.signal()
-	default:
-		done(nil, err)
+// submitSeen is like submit, but fails with ErrRestored if the timeline is no longer basedOn.
+func (p *proposer) submitSeen(
+	commands []task.Command,
+	basedOn proposalTimeline,
+	urgent bool,
+	done func([]task.Result, error),
+) {
+	err := p.enqueue(commands, basedOn, urgent, done)
+	if err == nil {
+		return
 	}
+
+	queued := p.refuse(done, err)
+	if !queued {
+		done(nil, err) // no flusher is left to call it
+		return
+	}
+	p.signal()
 }
 
-// proposeEarly proposes a command of a leader that does not serve yet, and waits until it is applied.
-func (p *proposer) proposeEarly(ctx context.Context, c task.Command) error {
-	cs, done := []task.Command{c}, make(chan error, 1)
-	err := p.add(cs, proposal{n: 1, encoded: encode(cs), done: func(_ []task.Result, err error) { done <- err }, early: true}, true)
-	if err != nil {
+// proposeEarly proposes a command of a leader that does not serve yet, and waits until it is
+// applied.
+func (p *proposer) proposeEarly(ctx context.Context, command task.Command) error {
+	commands := []task.Command{command}
+	applied := make(chan error, 1)
+	prop := proposal{
+		n:       1,
+		encoded: encode(commands),
+		done:    func(_ []task.Result, err error) { applied <- err },
+		early:   true,
+	}
+	if err := p.add(commands, prop, true /* urgent */); err != nil {
 		return err
 	}
+
 	select {
-	case err = <-done:
+	case err := <-applied:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// refuse queues a rejection, for which the flusher calls done. It returns false if the flusher has exited.
+// refuse queues a rejection, for which the flusher calls done. It returns false if the flusher
+// has exited.
 func (p *proposer) refuse(done func([]task.Result, error), err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.ended {
-		p.refused = append(p.refused, refusal{done, err})
+
+	if p.ended {
+		return false
 	}
-	return !p.ended
+	p.refused = append(p.refused, refusal{done, err})
+	return true
 }
 
-func (p *proposer) enqueue(cs []task.Command, s proposalTimeline, urgent bool, done func([]task.Result, error)) error {
-	if len(cs) == 0 {
+// enqueue encodes commands and queues them as one proposal. If it returns an error, nothing is
+// queued or reserved, and done has not been called.
+func (p *proposer) enqueue(
+	commands []task.Command,
+	basedOn proposalTimeline,
+	urgent bool,
+	done func([]task.Result, error),
+) error {
+	if len(commands) == 0 {
 		return errors.New("nothing to propose")
 	}
-	for _, c := range cs {
-		if need := task.LevelOf(c); need > task.BaseLevel && need > p.level() {
+	for _, c := range commands {
+		required := task.LevelOf(c)
+		if required > task.BaseLevel && required > p.level() {
 			return ErrLevel
 		}
 	}
-	encoded := encode(cs)
-	// A command that wraps another is built by several layers of code, so check that the combination can be decoded.
-	if slices.ContainsFunc(cs, func(c task.Command) bool { return task.Inner(c) != c }) {
-		if err := task.CheckCommands(*encoded); err != nil {
-			recycle(encoded)
-			return fmt.Errorf("refusing to propose an undecodable command: %w", err)
-		}
-	}
-	if creates(cs) {
-		if err := p.space.Admit(len(*encoded)); err != nil {
-			recycle(encoded)
-			return err
-		}
-	}
-	reserved, err := p.memory.admit(cs, len(*encoded))
-	if err == nil {
-		err = p.add(cs, proposal{n: len(cs), encoded: encoded, done: done, basedOn: s, memory: reserved}, urgent)
-	} else if closed := p.closedError(); closed != nil { // a follower redirects the caller instead of returning its memory error
-		err = closed
-	}
+
+	encoded := encode(commands)
+	reserved, err := p.admit(commands, *encoded)
 	if err != nil {
+		recycle(encoded)
+		return err
+	}
+
+	prop := proposal{
+		n:       len(commands),
+		encoded: encoded,
+		done:    done,
+		basedOn: basedOn,
+		memory:  reserved,
+	}
+	if err := p.add(commands, prop, urgent); err != nil {
 		p.memory.release(reserved)
 		recycle(encoded)
+		return err
 	}
-	return err
+	return nil
+}
+
+// admit checks that the commands can be decoded, and that the disk and memory have room for
+// them. It returns the bytes that it has reserved with the memoryGuard.
+func (p *proposer) admit(commands []task.Command, encoded []byte) (reserved int64, err error) {
+	// A command that wraps another is built by several layers of code, none of which sees the
+	// whole.
+	wraps := func(c task.Command) bool { return task.Inner(c) != c }
+	if slices.ContainsFunc(commands, wraps) {
+		if err := task.CheckCommands(encoded); err != nil {
+			return 0, fmt.Errorf("refusing to propose an undecodable command: %w", err)
+		}
+	}
+
+	if creates(commands) {
+		if err := p.space.Admit(len(encoded)); err != nil {
+			return 0, err
+		}
+	}
+
+	reserved, err = p.memory.admit(commands, len(encoded))
+	if err != nil {
+		// A follower redirects the caller instead of returning its memory error.
+		if closed := p.closedError(); closed != nil {
+			return 0, closed
+		}
+		return 0, err
+	}
+	return reserved, nil
 }
 
 // closedError returns the error for new proposals, or nil if the proposer is open.
@@ -206,53 +289,86 @@ func (p *proposer) closedError() error {
 	return p.closed()
 }
 
-func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
-	size := len(*pr.encoded)
-	switch {
-	case size > maxLargeProposal:
-		return fmt.Errorf("%w: %d bytes of commands, at most %d", ErrTooLarge, size, maxLargeProposal)
-	case size > maxProposal && p.level() < LevelLargeEntries:
-		return fmt.Errorf("%w: %d bytes of commands, at most %d until all members are upgraded", ErrTooLarge, size, maxProposal)
+// add appends the proposal of the given commands to the queue.
+func (p *proposer) add(commands []task.Command, prop proposal, urgent bool) error {
+	size := len(*prop.encoded)
+	if err := p.checkSize(size); err != nil {
+		return err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.basedOn.set && pr.basedOn.timeline != p.timeline {
+
+	if prop.basedOn.set && prop.basedOn.timeline != p.timeline {
 		return ErrRestored
 	}
-	if !p.leads && (!pr.early || p.ended) {
+	acceptedEarly := prop.early && !p.ended
+	if !p.leads && !acceptedEarly {
 		return p.closed()
 	}
-	maxBytes, maxCommands := p.config.PendingBytes, p.config.PendingCommands
-	if urgent {
-		maxBytes += maxBytes / urgentDivisor
-		maxCommands += max(maxCommands/urgentDivisor, 1)
-	}
-	if p.bytes+size > maxBytes || p.commands+len(cs) > maxCommands {
+	if !p.hasRoom(size, len(commands), urgent) {
 		p.metrics.overloads.Inc()
 		return ErrOverloaded
 	}
-	var b *batch
-	if last := len(p.queue) - 1; last >= 0 && p.queue[last].bytes+size <= p.config.EntryBytes {
-		b = p.queue[last]
-	} else {
-		b = &batch{created: time.Now(), timeline: p.timeline}
-		p.queue = append(p.queue, b)
-	}
-	b.commands = append(b.commands, cs...)
-	b.proposals = append(b.proposals, pr)
+
+	b := p.batchFor(size)
+	b.commands = append(b.commands, commands...)
+	b.proposals = append(b.proposals, prop)
 	b.bytes += size
-	b.memory += pr.memory
+	b.memory += prop.memory
 	p.bytes += size
-	p.commands += len(cs)
+	p.commands += len(commands)
+
 	if p.slots < p.config.InFlight { // otherwise release wakes the flusher
 		p.signal()
 	}
 	return nil
 }
 
-// creates reports whether any of the commands creates tasks, or a schedule or batch that will create tasks.
-func creates(cs []task.Command) bool {
-	for _, c := range cs {
+// checkSize returns ErrTooLarge if a proposal of the given size does not fit in an entry.
+func (p *proposer) checkSize(size int) error {
+	switch {
+	case size > maxLargeProposal:
+		return fmt.Errorf("%w: %d bytes of commands, at most %d",
+			ErrTooLarge, size, maxLargeProposal)
+	case size > maxProposal && p.level() < LevelLargeEntries:
+		return fmt.Errorf("%w: %d bytes of commands, at most %d until all members are upgraded",
+			ErrTooLarge, size, maxProposal)
+	}
+	return nil
+}
+
+// hasRoom reports whether the limits on pending proposals allow one more. The caller must hold
+// p.mu.
+func (p *proposer) hasRoom(bytes, commands int, urgent bool) bool {
+	maxBytes := p.config.PendingBytes
+	maxCommands := p.config.PendingCommands
+	if urgent {
+		maxBytes += maxBytes / urgentDivisor
+		maxCommands += max(maxCommands/urgentDivisor, 1)
+	}
+	return p.bytes+bytes <= maxBytes && p.commands+commands <= maxCommands
+}
+
+// batchFor returns the last batch if it has room for size bytes, and otherwise queues a new
+// one. The caller must hold p.mu.
+func (p *proposer) batchFor(size int) *batch {
+	if len(p.queue) > 0 {
+		last := p.queue[len(p.queue)-1]
+		if last.bytes+size <= p.config.EntryBytes {
+			return last
+		}
+	}
+
+	b := &batch{created: time.Now(), timeline: p.timeline}
+	p.queue = append(p.queue, b)
+	return b
+}
+
+// creates reports whether any of the commands creates tasks, or a schedule or batch that will
+// create tasks.
+func creates(commands []task.Command) bool {
+	for _, c := range commands {
 		switch c := task.Inner(c).(type) {
 		case *task.WriteJournal:
 			if c.HasChildren() {
@@ -262,8 +378,9 @@ func creates(cs []task.Command) bool {
 			if c.Start != nil {
 				return true
 			}
-		case *task.Enqueue, *task.PutSchedule, *task.FireSchedules, *task.TriggerSchedule, *task.BackfillSchedule,
-			*task.EnqueueGraph, *task.CreateBatch, *task.ImportTasks:
+		case *task.Enqueue, *task.EnqueueGraph, *task.ImportTasks, *task.CreateBatch:
+			return true
+		case *task.PutSchedule, *task.FireSchedules, *task.TriggerSchedule, *task.BackfillSchedule:
 			return true
 		}
 	}
@@ -285,13 +402,14 @@ func (p *proposer) open() {
 	p.leads = !p.ended
 }
 
-// close rejects the queued proposals with the error why, and stops accepting new ones. raft decides the outcome of the entries in flight.
+// close rejects the queued proposals with the error why, and stops accepting new ones. raft
+// decides the outcome of the entries in flight.
 func (p *proposer) close(why error) {
 	p.mu.Lock()
 	p.leads = false
 	for _, b := range p.queue {
-		for _, pr := range b.proposals {
-			p.refused = append(p.refused, refusal{pr.done, why})
+		for _, prop := range b.proposals {
+			p.refused = append(p.refused, refusal{prop.done, why})
 		}
 		p.memory.release(b.memory)
 		p.bytes -= b.bytes
@@ -302,7 +420,8 @@ func (p *proposer) close(why error) {
 	p.signal()
 }
 
-// take removes an entry from the in-flight set and returns its batch. It returns nil if the entry is unknown or already taken.
+// take removes an entry from the in-flight set and returns its batch. It returns nil if the
+// entry is unknown or already taken.
 func (p *proposer) take(seq uint64) *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -315,18 +434,21 @@ func (p *proposer) take(seq uint64) *batch {
 func (p *proposer) release(b *batch) {
 	p.metrics.proposeSeconds.Observe(time.Since(b.created).Seconds())
 	p.memory.release(b.memory)
+
 	p.mu.Lock()
 	p.slots--
 	p.bytes -= b.bytes
 	p.commands -= len(b.commands)
 	queued := len(p.queue) > 0
 	p.mu.Unlock()
+
 	if queued {
 		p.signal()
 	}
 }
 
-// abandon fails all entries in flight with ErrUnknownOutcome. It is called when raft has stopped and will not resolve them.
+// abandon fails all entries in flight with ErrUnknownOutcome. It is called when raft has
+// stopped and will not resolve them.
 func (p *proposer) abandon() {
 	p.mu.Lock()
 	left := make([]*batch, 0, len(p.inFlight))
@@ -335,6 +457,7 @@ func (p *proposer) abandon() {
 		delete(p.inFlight, seq)
 	}
 	p.mu.Unlock()
+
 	for _, b := range left {
 		b.fail(ErrUnknownOutcome)
 		p.release(b)
@@ -350,100 +473,126 @@ func (p *proposer) idle() bool {
 
 // deliver gives each caller its results.
 func (b *batch) deliver(results []task.Result) {
-	for _, pr := range b.proposals {
-		if own := results[:pr.n:pr.n]; refusedByRewind(own) {
-			pr.done(nil, errRewinding)
+	for _, prop := range b.proposals {
+		own := results[:prop.n:prop.n] // an append must not overwrite the next caller's results
+		results = results[prop.n:]
+
+		if refusedByRewind(own) {
+			prop.done(nil, errRewinding)
 		} else {
-			pr.done(own, nil)
+			prop.done(own, nil)
 		}
-		results = results[pr.n:]
 	}
 }
 
+// fail gives each caller the same error.
 func (b *batch) fail(err error) {
-	for _, pr := range b.proposals {
-		pr.done(nil, err)
+	for _, prop := range b.proposals {
+		prop.done(nil, err)
 	}
 }
 
-// A proposal is based on the state that its caller has read. A restore replaces that state, after which a reference such as a position in
-// the history may identify a different task. Each entry therefore records the timeline of its commands, and has no effect in any other
+// A proposal is based on the state that its caller has read. A restore replaces that state,
+// after which a reference such as a position in the history may identify a different task. Each
+// entry therefore records the timeline of its commands, and has no effect in any other
 // timeline.
 
-// proposalTimeline is the timeline of the state on which a proposal is based. The zero value stands for the timeline that is current when
-// the proposal is queued.
+// proposalTimeline is the timeline of the state on which a proposal is based. The zero value
+// stands for the timeline that is current when the proposal is queued.
 type proposalTimeline struct {
 	set      bool
 	timeline uint64
 }
 
-// Timeline returns the timeline of this member's state. A caller that bases commands on a read must call Timeline before the read, and pass
-// the result to SubmitSeen.
+// Timeline returns the timeline of this member's state. A caller that bases commands on a read
+// must call Timeline before the read, and pass the result to SubmitSeen.
 func (n *Node) Timeline() uint64 { return n.replica.timeline.Load() }
 
-// SubmitSeen is like Submit, for commands that refer to state that the caller read in the given timeline. If a restore takes effect before
-// the commands are applied, they fail with ErrRestored.
-func (n *Node) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	n.proposer.submitSeen(cs, proposalTimeline{true, timeline}, urgent, done)
+// SubmitSeen is like Submit, for commands that refer to state that the caller read in the given
+// timeline. If a restore takes effect before the commands are applied, they fail with
+// ErrRestored.
+func (n *Node) SubmitSeen(
+	timeline uint64,
+	commands []task.Command,
+	urgent bool,
+	done func([]task.Result, error),
+) {
+	basedOn := proposalTimeline{set: true, timeline: timeline}
+	n.proposer.submitSeen(commands, basedOn, urgent, done)
 }
 
-// enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to the old timeline, and closes the proposer
-// until this member starts serving as leader again. It does nothing if the timeline is unchanged.
+// enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to
+// the old timeline, and closes the proposer until this member starts serving as leader again.
+// It does nothing if the timeline is unchanged.
 //
-// It must be called before the new state becomes visible. A proposal based on the old state is then either already queued, and rejected
-// here, or arrives later and finds a different timeline or a closed proposer.
+// It must be called before the new state becomes visible. A proposal based on the old state is
+// then either already queued, and rejected here, or arrives later and finds a different
+// timeline or a closed proposer.
 func (p *proposer) enterTimeline(timeline uint64) {
 	p.mu.Lock()
 	same := p.timeline == timeline
 	p.timeline = timeline
 	p.mu.Unlock()
+
 	if !same {
 		p.close(ErrRestored)
 	}
 }
 
-// smallEncoding is the size limit of the pool of small buffers. Larger buffers have a separate pool, so that a single task never occupies a
-// buffer that was sized for a batch.
-const smallEncoding = 64 << 10
+const (
+	// smallEncoding is the size limit of the pool of small buffers. Larger buffers have a
+	// separate pool, so that a single task never occupies a buffer that was sized for a batch.
+	smallEncoding = 64 << 10
 
-// newTaskOverhead is the approximate encoded size of a new task without its payload.
-const newTaskOverhead = 64
+	// maxPooledEncoding keeps the buffer of any ordinary entry, even if append has doubled it.
+	maxPooledEncoding = 2 * MaxEntryBytes
+
+	// newTaskOverhead is the approximate encoded size of a new task without its payload. If it
+	// is too low, the buffer grows.
+	newTaskOverhead = 64
+)
 
 // smallEncodings and batchEncodings are buffers for encoded commands.
-var smallEncodings, batchEncodings = sync.Pool{New: newEncoding}, sync.Pool{New: newEncoding}
+var (
+	smallEncodings = sync.Pool{New: newEncoding}
+	batchEncodings = sync.Pool{New: newEncoding}
+)
 
 func newEncoding() any { return new([]byte) }
 
 // encode encodes commands into a pooled buffer, which the caller must pass to recycle.
-func encode(cs []task.Command) *[]byte {
-	pool, size := &smallEncodings, encodedSize(cs)
-	if size > smallEncoding {
-		pool = &batchEncodings
+func encode(commands []task.Command) *[]byte {
+	size := encodedSize(commands)
+	buffer := encodingPool(size).Get().(*[]byte)
+	*buffer = slices.Grow(*buffer, size)
+	for _, c := range commands {
+		*buffer = task.AppendCommand(*buffer, c)
 	}
-	b := pool.Get().(*[]byte)
-	*b = slices.Grow(*b, size)
-	for _, c := range cs {
-		*b = task.AppendCommand(*b, c)
-	}
-	return b
+	return buffer
 }
 
 // recycle returns a buffer to its pool.
-func recycle(b *[]byte) {
-	pool := &batchEncodings
-	switch size := cap(*b); {
-	case size <= smallEncoding:
-		pool = &smallEncodings
-	case size > 2*MaxEntryBytes:
+func recycle(buffer *[]byte) {
+	size := cap(*buffer)
+	if size > maxPooledEncoding {
 		return
 	}
-	*b = (*b)[:0]
-	pool.Put(b)
+	*buffer = (*buffer)[:0]
+	encodingPool(size).Put(buffer)
 }
 
-// encodedSize estimates the encoded size of the commands. It counts only the tasks of Enqueue commands, because the rest is usually small.
-func encodedSize(cs []task.Command) (size int) {
-	for _, c := range cs {
+// encodingPool returns the pool for buffers of the given size.
+func encodingPool(size int) *sync.Pool {
+	if size <= smallEncoding {
+		return &smallEncodings
+	}
+	return &batchEncodings
+}
+
+// encodedSize estimates the encoded size of the commands. It counts only the tasks of Enqueue
+// commands, because the rest is usually small.
+func encodedSize(commands []task.Command) (size int) {
+	for _, c := range commands {
 		if e, ok := task.Inner(c).(*task.Enqueue); ok {
 			for i := range e.Tasks {
 				size += newTaskOverhead + len(e.Tasks[i].Payload)

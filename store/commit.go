@@ -15,93 +15,114 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Commit writes a checkpoint and its log position to the state file atomically and durably. Its memory is bounded by
-// Options.TransactionBytes, however many large values the checkpoint moves or deletes; see garbage.
+// Commit writes a checkpoint and its log position to the state file atomically and durably. Its
+// memory is bounded by Options.TransactionBytes, however many large values the checkpoint moves
+// or deletes; see garbage.
 //
-// If Commit returns ErrNoSpace, the state was not changed and the call can be retried. After any other write error, the state of the disk
-// is unknown: every later commit returns the same error, and the process must exit.
-func (s *Store) Commit(cp *task.Checkpoint, p Position) error {
+// If Commit returns ErrNoSpace, the state was not changed and the call can be retried. After
+// any other write error, the state of the disk is unknown: every later commit returns the same
+// error, and the process must exit.
+func (s *Store) Commit(cp *task.Checkpoint, position Position) error {
 	s.commit.Lock()
 	defer s.commit.Unlock()
+
 	if s.failed != nil {
 		return s.failed
 	}
-	h, err := s.use()
+	file, err := s.use()
 	if err != nil {
 		return err
 	}
-	defer h.release()
-	if old := s.Position(); p.Index < old.Index {
-		return fmt.Errorf("commit: index %d is before the state file's %d", p.Index, old.Index)
+	defer file.release()
+	if old := s.Position(); position.Index < old.Index {
+		return fmt.Errorf("commit: index %d is before the state file's %d",
+			position.Index, old.Index)
 	}
+
 	start := s.options.Now()
-	trims, err := s.write(h.db, cp, p)
+	trims, err := s.write(file.db, cp, position)
 	s.scratch.reset()
 	if err != nil {
-		err = fmt.Errorf("commit checkpoint at index %d: %w", p.Index, err)
+		err = fmt.Errorf("commit checkpoint at index %d: %w", position.Index, err)
 		if !errors.Is(err, ErrNoSpace) {
 			s.failed = err
 		}
 		return err
 	}
+
 	s.trims = trims
 	s.mu.Lock()
-	s.position = p
+	s.position = position
 	s.mu.Unlock()
 	s.metrics.committed(s.options.Now().Sub(start), cp)
 	return nil
 }
 
-// write runs the checkpoint's transaction under the watchdog. It returns the trims that remain for later commits.
-func (s *Store) write(db *bbolt.DB, cp *task.Checkpoint, p Position) (left trims, err error) {
+// write runs the checkpoint's transaction under the watchdog. It returns the trims that remain
+// for later commits.
+func (s *Store) write(
+	db *bbolt.DB, cp *task.Checkpoint, position Position,
+) (left trims, err error) {
 	watched := s.options.Watchdog.Watch("commit checkpoint")
-	defer s.boltLogger.stopOnError(watched.Stop)()
+	stop := s.boltLogger.stopOnError(watched.Stop)
+	defer stop()
+
 	err = watched.Compute(func() error {
 		return guard(func() (err error) {
-			left, err = s.transact(db, cp, p, watched.Progress)
+			left, err = s.transact(db, cp, position, watched.Progress)
 			return err
 		})
 	})
 	return left, err
 }
 
-// transact runs the checkpoint's transactions. It calls progress periodically to show the watchdog that the disk has not hung.
-func (s *Store) transact(db *bbolt.DB, cp *task.Checkpoint, p Position, progress func()) (left trims, err error) {
+// transact runs the checkpoint's transactions. It calls progress periodically to show the
+// watchdog that the disk has not hung.
+func (s *Store) transact(
+	db *bbolt.DB, cp *task.Checkpoint, position Position, progress func(),
+) (left trims, err error) {
 	w := s.newWriter(progress)
 	err = w.run(db, func() (err error) {
-		if err := w.sweep(); err != nil {
+		if err := w.sweep(); err != nil { // garbage that an earlier commit has left
 			return err
 		}
 		if err := w.checkpoint(cp); err != nil {
 			return err
 		}
-		if left, err = w.trim(s.trims.with(cp.Trims), cp.Trims); err != nil {
+		left, err = w.trim(s.trims.with(cp.Trims), cp.Trims)
+		if err != nil {
 			return err
 		}
-		if err := w.finish(p); err != nil {
+		if err := w.finish(position); err != nil {
 			return err
 		}
 		return disk.NoSpace(w.tx.Commit())
 	})
-	if err == nil && len(w.discarded) > 0 || errors.Is(err, ErrNoSpace) && w.split {
-		if failed := s.sweep(db, progress); failed != nil {
-			return left, failed
+
+	// A success can leave old keys behind as garbage, and a full disk new ones.
+	hasOldKeys := err == nil && len(w.discarded) > 0
+	hasNewKeys := errors.Is(err, ErrNoSpace) && w.split
+	if hasOldKeys || hasNewKeys {
+		if sweepErr := s.sweep(db, progress); sweepErr != nil {
+			return left, sweepErr
 		}
 	}
 	return left, err
 }
 
-// sweep deletes the file's garbage. If the disk is too full for that, it leaves the garbage to the next commit.
+// sweep deletes the file's garbage. If the disk is too full for that, it leaves the garbage to
+// the next commit.
 func (s *Store) sweep(db *bbolt.DB, progress func()) error {
 	s.scratch.reset()
 	w := s.newWriter(progress)
-	if err := w.run(db, w.sweep); !errors.Is(err, ErrNoSpace) {
-		return err
+	err := w.run(db, w.sweep)
+	if errors.Is(err, ErrNoSpace) {
+		return nil
 	}
-	return nil
+	return err
 }
 
-// scratch holds buffers that are reused between commits.
+// scratch holds buffers that are reused between commits. It is guarded by Store.commit.
 type scratch struct {
 	arena     arena
 	live      liveTasks
@@ -109,68 +130,87 @@ type scratch struct {
 	locations []location
 }
 
-// scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed instead of reused.
+// scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed
+// instead of reused. One very large checkpoint thus leaves at most 16 MiB behind.
 const scratchTasks = 128 << 10
 
 // reset empties the buffers and clears their references to the checkpoint and the transaction.
 func (s *scratch) reset() {
 	s.arena.reset()
 	s.live.reset()
+
 	if max(cap(s.live.values), cap(s.tasks), cap(s.locations)) > scratchTasks {
 		*s = scratch{arena: s.arena}
 		return
 	}
 	clear(s.tasks[:cap(s.tasks)])
-	s.tasks, s.locations = s.tasks[:0], s.locations[:0]
+	s.tasks = s.tasks[:0]
+	s.locations = s.locations[:0]
 }
 
-// writer writes a checkpoint, usually in one transaction.
+// writer writes a checkpoint, usually in one transaction. If the new values are too large for
+// one, it stages them: it writes them in earlier transactions, under keys that are listed as
+// garbage.
+//
+// Invariant: the state changes only in the transaction that writes the position. Staging may
+// commit the current transaction, so it comes before every other write.
 type writer struct {
 	*scratch
 	logger  *slog.Logger
 	changed *changedKeys // collects changed keys for a running vacuum; may be nil
-	// progress restarts the watchdog's timer, because a checkpoint of millions of tasks takes longer than the timeout. It is nil if the
-	// write is not watched, as in moveImage.
+
+	// progress restarts the watchdog's timer, because a checkpoint of millions of tasks takes
+	// longer than the timeout. It is nil if the write is not watched, as in moveImage.
 	progress func()
 
-	tx                         *bbolt.Tx
-	cost                       txCost
-	tables                     []*table
-	task, payload              *table
-	history, historyID         *table
-	historyMark, historyDelete *table
+	// The current transaction and its tables, set by begin.
+	tx            *bbolt.Tx
+	cost          txCost
+	tables        []*table // all open tables, including those below
+	task          *table
+	payload       *table
+	history       *table
+	historyID     *table
+	historyMark   *table
+	historyDelete *table
 
+	// These save lookups of keys that cannot exist.
 	lastTask    task.ID // largest ID in the task bucket before this checkpoint
 	hasPayloads bool    // whether the payload bucket had any keys before this transaction
 
-	historyAdded int // chunks and tombstones that this checkpoint has written
-
-	copies map[task.ID]taskValue // payloads of the tasks with a PayloadFrom
+	historyAdded int                   // chunks and tombstones that this checkpoint has written
+	copies       map[task.ID]taskValue // payloads of the tasks with a PayloadFrom
 
 	staged    garbage // new keys, which are garbage until the position is written
 	split     bool    // some of them are in an earlier transaction
 	discarded garbage // keys to delete after the position is written
 }
 
-// appendFill is the fill factor at which bbolt splits pages in buckets whose keys mostly ascend. It is high because few keys are later
-// inserted into those pages.
+// appendFill is the fill factor at which bbolt splits pages in buckets whose keys mostly
+// ascend. Few keys are later inserted into those pages, so the default of 0.5 would leave them
+// half empty.
 const appendFill = 0.95
 
 func (s *Store) newWriter(progress func()) *writer {
 	return &writer{
-		scratch: &s.scratch, logger: s.options.Logger, changed: s.changed, progress: progress,
-		cost: txCost{limit: s.options.transactionBytes()},
+		scratch:  &s.scratch,
+		logger:   s.options.Logger,
+		changed:  s.changed,
+		progress: progress,
+		cost:     txCost{limit: s.options.transactionBytes()},
 	}
 }
 
 // run calls write in an open transaction, which write must commit for its changes to take effect.
 func (w *writer) run(db *bbolt.DB, write func() error) error {
-	// Release bbolt's write lock after an error or panic. Rollback does nothing after Commit, even if Commit failed.
+	// Release bbolt's write lock after an error or panic. Rollback does nothing after Commit,
+	// even if Commit failed.
 	defer func() {
 		if w.tx != nil {
 			_ = w.tx.Rollback()
 		}
 	}()
+
 	if err := w.begin(db); err != nil {
 		return err
 	}
@@ -179,13 +219,15 @@ func (w *writer) run(db *bbolt.DB, write func() error) error {
 
 // begin starts a transaction and opens its tables.
 func (w *writer) begin(db *bbolt.DB) (err error) {
-	if w.tx, err = db.Begin(true); err != nil {
+	w.tx, err = db.Begin(true /* writable */)
+	if err != nil {
 		return err
 	}
 	w.tables = nil
 	w.cost.reset()
-	for _, open := range []struct {
-		table **table
+
+	buckets := []struct {
+		field **table
 		name  string
 		fill  float64
 	}{
@@ -195,46 +237,59 @@ func (w *writer) begin(db *bbolt.DB) (err error) {
 		{&w.historyID, bucketHistoryID, appendFill},
 		{&w.historyMark, bucketHistoryMark, bbolt.DefaultFillPercent},
 		{&w.historyDelete, bucketHistoryDeleted, bbolt.DefaultFillPercent},
-	} {
-		t, err := w.table(open.name)
+	}
+	for _, bucket := range buckets {
+		t, err := w.table(bucket.name)
 		if err != nil {
 			return err
 		}
-		t.FillPercent = open.fill
-		*open.table = t
+		t.FillPercent = bucket.fill
+		*bucket.field = t
 	}
-	if k, _ := w.task.Cursor().Last(); len(k) == 8 {
-		w.lastTask = taskID(k)
+
+	const idSize = 8
+	lastKey, _ := w.task.Cursor().Last()
+	if len(lastKey) == idSize {
+		w.lastTask = taskID(lastKey)
 	}
-	k, _ := w.payload.Cursor().First()
-	w.hasPayloads = k != nil
+	firstPayload, _ := w.payload.Cursor().First()
+	w.hasPayloads = firstPayload != nil
+
 	w.live.read(w.task.Cursor(), w.live.changes, w.lastTask)
 	return nil
 }
 
-// table opens a bucket for writing. It creates the bucket of a kind after lastBaseKind on first use.
+// table opens a bucket for writing. It creates the bucket of a kind after lastBaseKind on first
+// use.
 func (w *writer) table(name string) (*table, error) {
-	if i := slices.IndexFunc(w.tables, func(t *table) bool { return t.name == name }); i >= 0 {
-		return w.tables[i], nil
+	for _, open := range w.tables {
+		if open.name == name {
+			return open, nil
+		}
 	}
-	if w.tx.Bucket([]byte(name)) == nil && slices.Contains(dataBuckets(), name) {
+
+	missing := w.tx.Bucket([]byte(name)) == nil
+	if missing && slices.Contains(dataBuckets(), name) {
 		if err := createBucket(w.tx, &w.arena, name); err != nil {
 			return nil, err
 		}
 	}
+
 	t, err := newTable(w.tx, name)
 	if err != nil {
 		return nil, err
 	}
-	if t.changed = w.changed; hasLargeValues(name) {
+	t.changed = w.changed
+	if hasLargeValues(name) {
 		t.cost = &w.cost
 	}
 	w.tables = append(w.tables, t)
 	return t, nil
 }
 
-// finish writes the position, which makes the staged keys part of the state and the discarded keys garbage.
-func (w *writer) finish(p Position) error {
+// finish writes the position, which makes the staged keys part of the state and the discarded
+// keys garbage.
+func (w *writer) finish(position Position) error {
 	if w.split || len(w.discarded) > 0 {
 		if err := putGarbage(w.tx, &w.arena, w.discarded); err != nil {
 			return err
@@ -243,7 +298,7 @@ func (w *writer) finish(p Position) error {
 	if err := w.putDigests(); err != nil {
 		return err
 	}
-	return putPosition(w.tx.Bucket([]byte(bucketMeta)), &w.arena, p)
+	return putPosition(w.tx.Bucket([]byte(bucketMeta)), &w.arena, position)
 }
 
 // putDigests writes the digests of the changed buckets.
@@ -261,8 +316,9 @@ func (w *writer) putDigests() error {
 	return nil
 }
 
-// checkpoint writes everything in cp except its trims. It first stages the large values under new keys. These include the history, which
-// copies payloads from live tasks that writeTasks then deletes.
+// checkpoint writes everything in cp except its trims. It first stages the large values under
+// new keys. These include the history, which copies payloads from live tasks that writeTasks
+// then deletes.
 func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	w.live.read(w.task.Cursor(), cp.Tasks, w.lastTask)
 	if err := w.stageHistory(cp.History); err != nil {
@@ -275,6 +331,7 @@ func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	if err != nil {
 		return err
 	}
+
 	if err := w.writeRecords(records); err != nil {
 		return err
 	}
@@ -287,182 +344,228 @@ func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	return w.writeTasks(cp.Tasks)
 }
 
-// stagePayloads stages the payloads that go in the payload bucket, for the tasks that are not on disk yet.
+// stagePayloads stages the payloads that go in the payload bucket, for the tasks that are not
+// on disk yet.
 func (w *writer) stagePayloads(changes []task.TaskChange) error {
 	for i := range changes {
+		change := &changes[i]
+
 		var err error
-		c := &changes[i]
 		switch {
-		case c.PayloadFrom != 0:
-			err = w.stageCopy(c)
-		case len(c.Payload) > inlinePayload && w.live.at(i) == nil:
-			key := taskKey(c.ID)
-			err = w.stage(w.payload, key[:], frame(&w.arena, key[:], c.Payload))
+		case change.PayloadFrom != 0:
+			err = w.stageCopy(change)
+		case len(change.Payload) > inlinePayload && w.live.at(i) == nil:
+			err = w.stagePayload(change.ID, change.Payload)
 		}
 		if err != nil {
-			return fmt.Errorf("task %s: %w", c.ID, err)
+			return fmt.Errorf("task %s: %w", change.ID, err)
 		}
 	}
 	return nil
 }
 
-// stageCopy reads the payload that a new task takes from another, before writeTasks changes that task. It stages a large payload.
-func (w *writer) stageCopy(c *task.TaskChange) error {
-	payload, crc, err := w.copiedPayload(c.ID, c.PayloadFrom)
+// stagePayload stages one value of the payload bucket.
+func (w *writer) stagePayload(id task.ID, payload []byte) error {
+	key := taskKey(id)
+	framed := frame(&w.arena, key[:], payload)
+	return w.stage(w.payload, key[:], framed)
+}
+
+// stageCopy reads the payload that a new task takes from another, before writeTasks changes
+// that task. It stages a large payload.
+func (w *writer) stageCopy(change *task.TaskChange) error {
+	payload, crc, err := w.copiedPayload(change.ID, change.PayloadFrom)
 	if err != nil {
 		return err
+	}
+
+	value := taskValue{
+		payloadLen: len(payload),
+		payloadCRC: crc,
+		outside:    len(payload) > inlinePayload,
+	}
+	if !value.outside {
+		value.payload = bytes.Clone(payload) // the transaction may end before writeTasks
 	}
 	if w.copies == nil {
 		w.copies = map[task.ID]taskValue{}
 	}
-	v := taskValue{payloadLen: len(payload), payloadCRC: crc, outside: len(payload) > inlinePayload}
-	if !v.outside {
-		v.payload = bytes.Clone(payload) // the transaction may end before writeTasks
+	w.copies[change.ID] = value
+
+	if value.outside {
+		return w.stagePayload(change.ID, payload)
 	}
-	if w.copies[c.ID] = v; !v.outside {
-		return nil
-	}
-	key := taskKey(c.ID)
-	return w.stage(w.payload, key[:], frame(&w.arena, key[:], payload))
+	return nil
 }
 
-// copiedPayload returns the payload of the live task from, and its checksum as a payload of the task id. If the stored checksum is wrong,
-// so is the returned one: damage neither fails the commit nor passes as valid data.
+// copiedPayload returns the payload of the live task from, and its checksum as a payload of the
+// task id. If the stored checksum is wrong, so is the returned one: damage neither fails the
+// commit nor passes as valid data.
 func (w *writer) copiedPayload(id, from task.ID) (payload []byte, crc uint32, err error) {
-	key, source := taskKey(id), taskKey(from)
-	payload, crc, err = w.storedPayload(from, source[:])
-	return payload, crc ^ checksum(source[:], payload) ^ checksum(key[:], payload), err
+	source := taskKey(from)
+	payload, stored, err := w.storedPayload(from, source[:])
+	if err != nil {
+		return nil, 0, err
+	}
+	damage := stored ^ checksum(source[:], payload) // 0 if the payload is intact
+
+	key := taskKey(id)
+	return payload, checksum(key[:], payload) ^ damage, nil
 }
 
 // stageRecords stages the new journal values and parent outcomes, and returns the other records.
 func (w *writer) stageRecords(records []task.Record) (rest []task.Record, err error) {
-	large := func(r task.Record) bool {
-		return r.Value != nil && (r.Kind == task.KindJournalValue || r.Kind == task.KindParent)
-	}
-	if !slices.ContainsFunc(records, large) {
+	if !slices.ContainsFunc(records, mayBeLarge) {
 		return records, nil
 	}
-	for i, r := range records {
-		if w.step(i); !large(r) {
-			rest = append(rest, r)
+
+	for i, record := range records {
+		w.step(i)
+		if !mayBeLarge(record) {
+			rest = append(rest, record)
 			continue
 		}
-		t, err := w.table(bucketOf(r.Kind))
+
+		bucket, err := w.table(bucketOf(record.Kind))
 		if err != nil {
 			return nil, err
 		}
-		if key := recordKey(r.Kind, r.Key); t.get(key) != nil {
-			rest = append(rest, r)
-		} else if err := w.stage(t, key, frame(&w.arena, key, r.Value)); err != nil {
-			return nil, fmt.Errorf("record of kind %d, key %x: %w", r.Kind, r.Key, err)
+		key := recordKey(record.Kind, record.Key)
+		if bucket.get(key) != nil { // overwriting it would change the state
+			rest = append(rest, record)
+			continue
+		}
+
+		framed := frame(&w.arena, key, record.Value)
+		if err := w.stage(bucket, key, framed); err != nil {
+			return nil, fmt.Errorf("record of kind %d, key %x: %w", record.Kind, record.Key, err)
 		}
 	}
 	return rest, nil
 }
 
-func (w *writer) writeRecords(records []task.Record) error {
-	var t *table
-	var kind task.Kind
-	for i, r := range records {
+// mayBeLarge reports whether a record writes a journal value or a parent's outcome.
+func mayBeLarge(r task.Record) bool {
+	return r.Value != nil && (r.Kind == task.KindJournalValue || r.Kind == task.KindParent)
+}
+
+// writeRecords writes the records other than tasks. A record without a value is deleted.
+func (w *writer) writeRecords(records []task.Record) (err error) {
+	var bucket *table // shared by consecutive records of one kind
+	for i, record := range records {
 		w.step(i)
-		var err error
-		if t == nil || kind != r.Kind {
-			kind = r.Kind
-			if t, err = w.table(bucketOf(kind)); err != nil {
+		if i == 0 || record.Kind != records[i-1].Kind {
+			bucket, err = w.table(bucketOf(record.Kind))
+			if err != nil {
 				return err
 			}
 		}
-		key := recordKey(r.Kind, r.Key)
-		old := t.get(key)
-		if r.Value == nil {
-			err = w.discard(t, key, old)
+
+		key := recordKey(record.Kind, record.Key)
+		old := bucket.get(key)
+		if record.Value == nil {
+			err = w.discard(bucket, key, old)
 		} else {
-			err = t.put(key, old, frame(&w.arena, key, r.Value))
+			err = bucket.put(key, old, frame(&w.arena, key, record.Value))
 		}
 		if err != nil {
-			return fmt.Errorf("record of kind %d, key %x: %w", kind, r.Key, err)
+			return fmt.Errorf("record of kind %d, key %x: %w", record.Kind, record.Key, err)
 		}
 	}
 	return nil
 }
 
-// recordKey prefixes the state machine's key with its kind. The state machine allows an empty key, but bbolt does not.
-func recordKey(k task.Kind, key []byte) []byte {
-	return append(append(make([]byte, 0, 1+len(key)), byte(k)), key...)
+// recordKey prefixes the state machine's key with its kind. The state machine allows an empty
+// key, but bbolt does not.
+func recordKey(kind task.Kind, key []byte) []byte {
+	b := make([]byte, 0, 1+len(key))
+	b = append(b, byte(kind))
+	return append(b, key...)
 }
 
+// taskID is the inverse of taskKey.
 func taskID(key []byte) task.ID { return task.ID(binary.BigEndian.Uint64(key)) }
 
-// progressEvery is the number of records between calls of writer.progress.
+// progressEvery is the number of records between calls of writer.progress. Even at a
+// millisecond per record, the watchdog would see progress about once a second.
 const progressEvery = 1024
 
-// step reports progress periodically. It is called before the i-th record of a loop. It deliberately does not yield the processor: a slower
-// checkpoint would fall behind, and all writes would then have to wait for it.
+// step reports progress periodically. It is called before the i-th record of a loop. It
+// deliberately does not yield the processor: a slower checkpoint would fall behind, and all
+// writes would then have to wait for it.
 func (w *writer) step(i int) {
 	if i%progressEvery == 0 && w.progress != nil {
 		w.progress()
 	}
 }
 
+// writeTasks writes the changes to live tasks. A task without a record is deleted.
 func (w *writer) writeTasks(changes []task.TaskChange) error {
 	for i := range changes {
 		w.step(i)
-		c := &changes[i]
-		key := taskKey(c.ID)
+		change := &changes[i]
+		key := taskKey(change.ID)
+		old := w.live.at(i)
+
 		var err error
 		switch {
-		case c.Record == nil:
-			err = w.deleteTask(c.ID, key[:], w.live.at(i))
-		case c.KeepPayload:
-			err = w.updateTask(key[:], w.live.at(i), c.Record)
-		case c.PayloadFrom != 0:
-			err = w.task.put(key[:], w.live.at(i), encodeTaskValue(&w.arena, key[:], c.Record, w.copies[c.ID]))
+		case change.Record == nil:
+			err = w.deleteTask(change.ID, key[:], old)
+		case change.KeepPayload:
+			err = w.updateTask(key[:], old, change.Record)
+		case change.PayloadFrom != 0:
+			encoded := encodeTaskValue(&w.arena, key[:], change.Record, w.copies[change.ID])
+			err = w.task.put(key[:], old, encoded)
 		default:
-			err = w.putTask(c, key[:], w.live.at(i))
+			err = w.putTask(change, key[:], old)
 		}
 		if err != nil {
-			return fmt.Errorf("task %s: %w", c.ID, err)
+			return fmt.Errorf("task %s: %w", change.ID, err)
 		}
 	}
 	return nil
 }
 
 // putTask writes a task with its payload, unless stagePayloads has written that.
-func (w *writer) putTask(c *task.TaskChange, key, old []byte) error {
-	if len(c.Payload) > maxPayload {
-		return fmt.Errorf("payload of %d bytes", len(c.Payload))
+func (w *writer) putTask(change *task.TaskChange, key, old []byte) error {
+	payload := change.Payload
+	if len(payload) > maxPayload {
+		return fmt.Errorf("payload of %d bytes", len(payload))
 	}
-	v := taskValue{
-		payload:    c.Payload,
-		payloadLen: len(c.Payload),
-		payloadCRC: checksum(key, c.Payload),
-		outside:    len(c.Payload) > inlinePayload,
+	value := taskValue{
+		payloadLen: len(payload),
+		payloadCRC: checksum(key, payload),
+		outside:    len(payload) > inlinePayload,
 	}
+
 	var err error
 	switch {
-	case !v.outside:
-		err = w.discard(w.payload, key, w.oldPayload(c.ID, key))
+	case !value.outside:
+		// A small payload is stored with its task, and may replace a large one.
+		value.payload = payload
+		err = w.discard(w.payload, key, w.oldPayload(change.ID, key))
 	case old != nil:
-		err = w.payload.put(key, w.oldPayload(c.ID, key), frame(&w.arena, key, c.Payload))
+		// The task is already on disk, so its payload could not be staged.
+		framed := frame(&w.arena, key, payload)
+		err = w.payload.put(key, w.oldPayload(change.ID, key), framed)
 	}
 	if err != nil {
 		return err
 	}
-	if v.outside {
-		v.payload = nil
-	}
-	return w.task.put(key, old, encodeTaskValue(&w.arena, key, c.Record, v))
+
+	return w.task.put(key, old, encodeTaskValue(&w.arena, key, change.Record, value))
 }
 
 // updateTask writes a task's record and keeps the payload that is on disk, with its checksum.
 func (w *writer) updateTask(key, old, record []byte) error {
-	v, err := decodeStoredTask(key, old)
+	value, err := decodeStoredTask(key, old)
 	if err != nil {
 		return err
 	}
-	return w.task.put(key, old, encodeTaskValue(&w.arena, key, record, v))
+	return w.task.put(key, old, encodeTaskValue(&w.arena, key, record, value))
 }
 
+// deleteTask deletes a live task and its payload.
 func (w *writer) deleteTask(id task.ID, key, old []byte) error {
 	if err := w.discard(w.payload, key, w.oldPayload(id, key)); err != nil {
 		return err
@@ -470,7 +573,8 @@ func (w *writer) deleteTask(id task.ID, key, old []byte) error {
 	return w.task.remove(key, old)
 }
 
-// oldPayload returns the value of a task in the payload bucket, or nil. It skips the lookup if the task cannot have one.
+// oldPayload returns the value of a task in the payload bucket, or nil. It skips the lookup if
+// the task cannot have one.
 func (w *writer) oldPayload(id task.ID, key []byte) []byte {
 	if !w.hasPayloads || id > w.lastTask {
 		return nil
@@ -478,32 +582,40 @@ func (w *writer) oldPayload(id task.ID, key []byte) []byte {
 	return w.payload.get(key)
 }
 
-// decodeStoredTask decodes the value of a live task that must exist. It returns ErrCorrupt if b is nil.
+// decodeStoredTask decodes the value of a live task that must exist. It returns ErrCorrupt if b
+// is nil.
 func decodeStoredTask(key, b []byte) (taskValue, error) {
 	if b == nil {
-		return taskValue{}, corrupt(bucketTask, key, "the task is missing, but its stored payload is needed")
+		return taskValue{}, corrupt(bucketTask, key,
+			"the task is missing, but its stored payload is needed")
 	}
 	return decodeTaskValue(key, b)
 }
 
-// storedPayload returns the payload of a live task and its stored checksum, without verifying the payload.
+// storedPayload returns the payload of a live task and its stored checksum, without verifying
+// the payload.
 func (w *writer) storedPayload(id task.ID, key []byte) (payload []byte, crc uint32, err error) {
-	v, err := decodeStoredTask(key, w.live.find(id))
+	value, err := decodeStoredTask(key, w.live.find(id))
 	if err != nil {
 		return nil, 0, err
 	}
-	if !v.outside {
-		return v.payload, v.payloadCRC, nil
+	if !value.outside {
+		return value.payload, value.payloadCRC, nil
 	}
+
 	framed := w.payload.get(key)
-	if len(framed) != crcSize+v.payloadLen {
+	if len(framed) != crcSize+value.payloadLen {
 		return nil, 0, corrupt(bucketPayload, key, "payload is missing or has the wrong size")
 	}
-	return framed[crcSize:], v.payloadCRC, nil
+	return framed[crcSize:], value.payloadCRC, nil
 }
 
-// liveTasks holds the stored values of the tasks that a checkpoint changes, read in one cursor pass before any task is written. Separate
-// lookups for each task's payload and digest would take a quarter of the commit time.
+// liveTasks holds the stored values of the tasks that a checkpoint changes, read in one cursor
+// pass before any task is written. Separate lookups for each task's payload and digest would
+// take a quarter of the commit time.
+//
+// Invariant: the values point into the current transaction. writer.begin therefore reads them
+// again.
 type liveTasks struct {
 	changes []task.TaskChange
 	values  [][]byte // parallel to a prefix of changes; nil or absent if the task is not on disk
@@ -513,27 +625,34 @@ type liveTasks struct {
 // maxSteps is the number of keys to skip with a cursor before a seek becomes cheaper.
 const maxSteps = 16
 
-// read loads the stored values for changes, which must be sorted by ID. It stops after last, the largest ID on disk.
-func (l *liveTasks) read(c *bbolt.Cursor, changes []task.TaskChange, last task.ID) {
-	l.changes, l.values, l.next = changes, slices.Grow(l.values[:0], len(changes)), 0
-	var k, v []byte
+// read loads the stored values for changes, which must be sorted by ID. It stops after last,
+// the largest ID on disk.
+func (l *liveTasks) read(cursor *bbolt.Cursor, changes []task.TaskChange, last task.ID) {
+	l.changes = changes
+	l.values = slices.Grow(l.values[:0], len(changes))
+	l.next = 0
+
+	var key, value []byte // at the cursor; a nil key calls for a seek
 	for i := range changes {
 		if changes[i].ID > last {
 			return
 		}
-		key := taskKey(changes[i].ID)
-		for step := 0; k != nil && bytes.Compare(k, key[:]) < 0; step++ {
-			if step == maxSteps {
-				k = nil
+		wanted := taskKey(changes[i].ID)
+
+		// Changed tasks are often neighbors, so try a few steps before seeking.
+		for steps := 0; key != nil && bytes.Compare(key, wanted[:]) < 0; steps++ {
+			if steps == maxSteps {
+				key = nil
 				break
 			}
-			k, v = c.Next()
+			key, value = cursor.Next()
 		}
-		if k == nil {
-			k, v = c.Seek(key[:])
+		if key == nil {
+			key, value = cursor.Seek(wanted[:])
 		}
-		if bytes.Equal(k, key[:]) {
-			l.values = append(l.values, v)
+
+		if bytes.Equal(key, wanted[:]) {
+			l.values = append(l.values, value)
 		} else {
 			l.values = append(l.values, nil)
 		}
@@ -548,8 +667,8 @@ func (l *liveTasks) at(i int) []byte {
 	return l.values[i]
 }
 
-// find returns the stored value of a changed task, or nil. It first tries the position after the previous match, because tasks finish
-// roughly in ID order.
+// find returns the stored value of a changed task, or nil. It first tries the position after
+// the previous match, because tasks finish roughly in ID order.
 func (l *liveTasks) find(id task.ID) []byte {
 	i := l.next
 	if i >= len(l.values) || l.changes[i].ID != id {
@@ -565,5 +684,6 @@ func (l *liveTasks) find(id task.ID) []byte {
 // reset drops the values, which are valid only during their transaction.
 func (l *liveTasks) reset() {
 	clear(l.values)
-	l.changes, l.values = nil, l.values[:0]
+	l.changes = nil
+	l.values = l.values[:0]
 }

@@ -11,38 +11,43 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
+
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/store/wal"
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// LogStore stores the Raft log, terms and votes. It implements raft.LogStore and raft.StableStore. Terms and votes are in a raft-boltdb
-// file, and entries are in the same file or in segments; see LogKind. LogStore checksums every entry and value, runs writes under the
+// LogStore stores the Raft log, terms and votes. It implements raft.LogStore and
+// raft.StableStore. Terms and votes are in a raft-boltdb file, and entries are in the same file
+// or in segments; see LogKind. LogStore checksums every entry and value, runs writes under the
 // watchdog, and tracks the size of the log.
+//
+// Invariant: once failed is set, no further entry or value is written. After a failed fsync, a
+// later one could succeed although the earlier data is lost.
 type LogStore struct {
 	options    Options
 	dir        Dir
 	metrics    *logMetrics
 	boltLogger boltErrorLogger // logger of bolt; used with write held
 
-	// write serializes writes, so that the watchdog never counts the time spent waiting for another write. It guards the next four fields.
+	// write serializes writes, so that the watchdog never counts the time spent waiting for
+	// another write. It guards the next four fields.
 	write   sync.Mutex
 	pieces  []raft.Log          // buffer reused by storePieces
 	failed  error               // fatal write error, returned by all later writes
 	conf    map[string]struct{} // keys in the conf bucket
-	rewound uint64              // lowest index written or truncated since a vacuum last reset this field
+	rewound uint64              // lowest index written or truncated since a vacuum reset it
 
-	// file guards bolt. It is replaced while holding both write and file, so either lock is sufficient to read it. Writes use
-	// write, and everything else uses file.
+	// file guards bolt. It is replaced while holding both write and file, so either lock is
+	// sufficient to read it. Writes use write, and everything else uses file.
 	file sync.RWMutex
 	bolt *raftboltdb.BoltStore
 
-	segments *wal.Log // nil if the entries are in bolt
-	sizes    logSizes
-	// written measures the total time spent in writes.
-	written busyTimer
+	segments *wal.Log  // nil if the entries are in bolt
+	sizes    logSizes  // the approximate size of each entry
+	written  busyTimer // the total time spent in writes
 
 	vacuum sync.Mutex // held by a running vacuum
 }
@@ -58,23 +63,28 @@ const (
 	bucketConf = "conf"
 )
 
-// OpenLog opens the log in a data directory, creating it if necessary. The directory must be locked by an open Store.
+// OpenLog opens the log in a data directory, creating it if necessary. The directory must be
+// locked by an open Store.
 //
 // OpenLog returns ErrCorrupt if the files are damaged or the entries have a gap.
 func OpenLog(o Options) (*LogStore, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+
 	l, err := openLog(o)
 	if err != nil {
 		return nil, err
 	}
 	if o.LogKind != "" && o.LogKind != l.Kind() {
-		if l, err = l.convert(); err != nil {
+		l, err = l.convert()
+		if err != nil {
 			return nil, err
 		}
 	}
-	if l.metrics, err = newLogMetrics(o.Registerer, l); err != nil {
+
+	l.metrics, err = newLogMetrics(o.Registerer, l)
+	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
 	return l, nil
@@ -86,12 +96,16 @@ func openLog(o Options) (*LogStore, error) {
 	if err := createLog(l.dir, cmp.Or(o.LogKind, DefaultLogKind)); err != nil {
 		return nil, err
 	}
+
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}
-	var err error
-	if l.bolt, err = openLogFile(l.dir.Log(), l.boltLogger.options(o.reserve()), walk); err != nil {
+	boltOptions := l.boltLogger.options(o.reserve())
+	bolt, err := openLogFile(l.dir.Log(), boltOptions, walk)
+	if err != nil {
 		return nil, err
 	}
-	if walk.elsewhere {
+	l.bolt = bolt
+
+	if walk.elsewhere { // raft.db says that the entries are in segments
 		err = l.openSegments(wal.Open)
 	} else {
 		err = wal.Remove(l.dir.Segments()) // left by a conversion, which may have crashed
@@ -103,15 +117,22 @@ func openLog(o Options) (*LogStore, error) {
 }
 
 // openLogFile verifies the pages of an existing raft.db file and opens it.
-func openLogFile(path string, options *bbolt.Options, walk *logWalk) (bolt *raftboltdb.BoltStore, err error) {
+func openLogFile(
+	path string, options *bbolt.Options, walk *logWalk,
+) (bolt *raftboltdb.BoltStore, err error) {
 	if err := pages.Check(path, walk); err != nil {
 		return nil, err
 	}
 	if !walk.logs || !walk.conf {
 		return nil, fmt.Errorf("%w: %s isn't a raft log: a bucket is missing", ErrCorrupt, path)
 	}
+
 	err = guard(func() (err error) {
-		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, NoSync: options.NoSync, BoltOptions: options})
+		bolt, err = raftboltdb.New(raftboltdb.Options{
+			Path:        path,
+			NoSync:      options.NoSync,
+			BoltOptions: options,
+		})
 		return err
 	})
 	return bolt, openError(path, err)
@@ -124,12 +145,14 @@ func (l *LogStore) Close() error {
 		l.failed = ErrClosed
 	}
 	l.write.Unlock()
+
 	l.vacuum.Lock()
 	defer l.vacuum.Unlock()
 	l.metrics.close()
 	return l.closeFiles()
 }
 
+// closeFiles closes whichever files are open.
 func (l *LogStore) closeFiles() (err error) {
 	if l.segments != nil {
 		err = l.segments.Close()
@@ -150,21 +173,25 @@ func (l *LogStore) read(fn func(*raftboltdb.BoltStore) error) error {
 	return guard(func() error { return fn(l.bolt) })
 }
 
-// change runs one write under the write lock and the watchdog. Any error other than ErrNoSpace leaves the disk in an unknown state, so all
-// later writes fail with the same error.
+// change runs one write under the write lock and the watchdog. Any error other than ErrNoSpace
+// leaves the disk in an unknown state, so all later writes fail with the same error.
 func (l *LogStore) change(op string, fn func() error) error {
 	l.write.Lock()
 	defer l.write.Unlock()
 	if l.failed != nil {
 		return l.failed
 	}
+
 	start := l.options.Now()
-	stop := l.boltLogger.stopOnError(l.options.Watchdog.Start(op))
+	stopWatchdog := l.options.Watchdog.Start(op)
+	stop := l.boltLogger.stopOnError(stopWatchdog)
 	l.written.begin(time.Now())
 	err := disk.NoSpace(guard(fn))
 	l.written.end(time.Now())
 	stop()
-	l.metrics.seconds.WithLabelValues(op).Observe(l.options.Now().Sub(start).Seconds())
+	elapsed := l.options.Now().Sub(start)
+	l.metrics.seconds.WithLabelValues(op).Observe(elapsed.Seconds())
+
 	if err != nil {
 		err = fmt.Errorf("raft log: %s: %w", op, err)
 		if !errors.Is(err, ErrNoSpace) {
@@ -185,6 +212,7 @@ func (l *LogStore) StoreLogs(logs []*raft.Log) error {
 				return fmt.Errorf("entry %d of %d bytes is out of bounds", log.Index, len(log.Data))
 			}
 		}
+
 		write := l.storePieces
 		if l.segments != nil {
 			write = l.storeRecords
@@ -192,6 +220,7 @@ func (l *LogStore) StoreLogs(logs []*raft.Log) error {
 		if err := write(logs); err != nil {
 			return err
 		}
+
 		for _, log := range logs {
 			n := logSize(log)
 			l.sizes.set(log.Index, n)
@@ -211,6 +240,7 @@ func (l *LogStore) storePieces(logs []*raft.Log) error {
 	for i := range l.pieces {
 		pointers[i] = &l.pieces[i]
 	}
+
 	if len(logs) > 0 {
 		l.rewound = min(l.rewound, logs[0].Index)
 	}
@@ -218,13 +248,15 @@ func (l *LogStore) storePieces(logs []*raft.Log) error {
 	return l.bolt.StoreLogs(pointers)
 }
 
-// DeleteRange deletes the entries from first to last, inclusive. Deleting a suffix of the log is durable. A recently deleted prefix may
-// reappear after a crash; see wal.Log.DeleteFront.
+// DeleteRange deletes the entries from first to last, inclusive. Deleting a suffix of the log
+// is durable. A recently deleted prefix may reappear after a crash; see wal.Log.DeleteFront.
 func (l *LogStore) DeleteRange(first, last uint64) error {
 	return l.change("delete_range", func() error {
-		if last >= l.sizes.last() {
+		isSuffix := last >= l.sizes.last()
+		if isSuffix {
 			l.rewound = min(l.rewound, first)
 		}
+
 		var err error
 		if l.segments != nil {
 			err = l.deleteRecords(first, last)
@@ -234,27 +266,31 @@ func (l *LogStore) DeleteRange(first, last uint64) error {
 		if err != nil {
 			return err
 		}
+
 		l.sizes.delete(first, last)
 		return nil
 	})
 }
 
-// GetLog reads an entry. It returns raft.ErrLogNotFound if the entry does not exist, and ErrCorrupt if it is damaged.
+// GetLog reads an entry. It returns raft.ErrLogNotFound if the entry does not exist, and
+// ErrCorrupt if it is damaged.
 func (l *LogStore) GetLog(index uint64, log *raft.Log) error {
 	err := l.getLog(index, log)
 	if errors.Is(err, ErrCorrupt) {
-		// The pieces of an entry are read in separate transactions, so a concurrent deletion or overwrite can look like corruption. Retry
-		// with writes blocked.
+		// The pieces of an entry are read in separate transactions, so a concurrent deletion or
+		// overwrite can look like corruption. Retry with writes blocked.
 		l.write.Lock()
 		defer l.write.Unlock()
 		err = l.getLog(index, log)
 	}
+
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return fmt.Errorf("raft log: entry %d: %w", index, err)
 	}
 	return err
 }
 
+// getLog makes one attempt to read and verify an entry.
 func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 	if index > maxLogIndex {
 		return raft.ErrLogNotFound
@@ -262,33 +298,50 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 	if l.segments != nil {
 		return l.getRecord(index, log)
 	}
-	var read raft.Log
-	if err := l.getPiece(pieceIndex(index), &read); err != nil {
+
+	var entry raft.Log
+	if err := l.getPiece(pieceIndex(index), &entry); err != nil {
 		return err
 	}
-	size, err := sealedSize(&read)
+	size, err := sealedSize(&entry)
 	if err != nil {
 		return err
 	}
-	if len(read.Data) < size {
-		data := append(make([]byte, 0, min(size, 1<<20)), read.Data...) // limit the allocation, since size is unverified
-		for i := uint64(1); len(data) < size; i++ {
-			var piece raft.Log
-			if err := l.getPiece(pieceIndex(index)+i, &piece); errors.Is(err, raft.ErrLogNotFound) || err == nil && len(piece.Data) == 0 {
-				return fmt.Errorf("%w: piece %d is missing", ErrCorrupt, i)
-			} else if err != nil {
-				return err
-			}
-			data = append(data, piece.Data...)
+	if len(entry.Data) < size {
+		entry.Data, err = l.joinPieces(index, entry.Data, size)
+		if err != nil {
+			return err
 		}
-		read.Data = data
 	}
-	read.Index >>= pieceBits
-	if err := unsealLog(index, &read); err != nil {
+
+	entry.Index >>= pieceBits
+	if err := unsealLog(index, &entry); err != nil {
 		return err
 	}
-	*log = read
+	*log = entry
 	return nil
+}
+
+// joinPieces returns the data of an entry, given that of its first piece and the total size.
+func (l *LogStore) joinPieces(index uint64, first []byte, size int) ([]byte, error) {
+	// size is not verified yet, and a damaged one could ask for 1 GiB.
+	const maxPreallocation = 1 << 20
+	data := make([]byte, 0, min(size, maxPreallocation))
+	data = append(data, first...)
+
+	for number := uint64(1); len(data) < size; number++ {
+		var piece raft.Log
+		err := l.getPiece(pieceIndex(index)+number, &piece)
+		empty := err == nil && len(piece.Data) == 0
+		if empty || errors.Is(err, raft.ErrLogNotFound) {
+			return nil, fmt.Errorf("%w: piece %d is missing", ErrCorrupt, number)
+		}
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, piece.Data...)
+	}
+	return data, nil
 }
 
 // getPiece reads one piece of an entry. It reports a decoding error from raft-boltdb as ErrCorrupt.
@@ -310,7 +363,10 @@ func (l *LogStore) FirstIndex() (n uint64, err error) {
 	if l.segments != nil {
 		return l.segments.First(), nil
 	}
-	err = l.read(func(b *raftboltdb.BoltStore) (err error) { n, err = b.FirstIndex(); return err })
+	err = l.read(func(b *raftboltdb.BoltStore) (err error) {
+		n, err = b.FirstIndex()
+		return err
+	})
 	return n >> pieceBits, err
 }
 
@@ -319,33 +375,45 @@ func (l *LogStore) LastIndex() (n uint64, err error) {
 	if l.segments != nil {
 		return l.segments.Last(), nil
 	}
-	err = l.read(func(b *raftboltdb.BoltStore) (err error) { n, err = b.LastIndex(); return err })
+	err = l.read(func(b *raftboltdb.BoltStore) (err error) {
+		n, err = b.LastIndex()
+		return err
+	})
 	return n >> pieceBits, err
 }
 
-// sealSize is the size of the trailer that sealLog appends to an entry's extensions: the data size and the checksum.
-const sealSize = 4 + crcSize
+// The seal is a trailer that sealLog appends to an entry's extensions. Both numbers are big-endian:
+//
+//	| extensions | data size (4 bytes) | checksum (4 bytes) |
+const (
+	sealChecksumOffset = 4
+	sealSize           = sealChecksumOffset + crcSize
+)
 
-// maxLogData is the size limit of an entry's data in bytes, which follows from the maximum number of pieces.
+// maxLogData is the size limit of an entry's data in bytes, which follows from the maximum
+// number of pieces.
 const maxLogData = pieceSize << pieceBits
 
-// sealLog returns a copy of log with its data size and checksum appended to its extensions. GetLog removes them again, so they are never
-// sent to other members.
+// sealLog returns a copy of log with its data size and checksum appended to its extensions.
+// GetLog removes them again, so they are never sent to other members.
 func sealLog(log *raft.Log) raft.Log {
-	sealed := *log
-	b := append(make([]byte, 0, len(log.Extensions)+sealSize), log.Extensions...)
+	b := make([]byte, 0, len(log.Extensions)+sealSize)
+	b = append(b, log.Extensions...)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(log.Data)))
-	sealed.Extensions = binary.BigEndian.AppendUint32(b, logChecksum(log))
+	b = binary.BigEndian.AppendUint32(b, logChecksum(log))
+
+	sealed := *log
+	sealed.Extensions = b
 	return sealed
 }
 
 // sealedSize returns the data size of a whole entry, given its first piece.
 func sealedSize(log *raft.Log) (int, error) {
-	n := len(log.Extensions) - sealSize
-	if n < 0 {
+	sealStart := len(log.Extensions) - sealSize
+	if sealStart < 0 {
 		return 0, fmt.Errorf("%w: no checksum", ErrCorrupt)
 	}
-	size := binary.BigEndian.Uint32(log.Extensions[n:])
+	size := binary.BigEndian.Uint32(log.Extensions[sealStart:])
 	if size > maxLogData {
 		return 0, fmt.Errorf("%w: size is out of bounds", ErrCorrupt)
 	}
@@ -358,12 +426,14 @@ func unsealLog(index uint64, log *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	n := len(log.Extensions) - sealSize
-	sum := binary.BigEndian.Uint32(log.Extensions[n+4:])
-	log.Extensions = log.Extensions[:n:n]
-	if n == 0 {
+
+	sealStart := len(log.Extensions) - sealSize
+	sum := binary.BigEndian.Uint32(log.Extensions[sealStart+sealChecksumOffset:])
+	log.Extensions = log.Extensions[:sealStart:sealStart]
+	if sealStart == 0 {
 		log.Extensions = nil
 	}
+
 	if log.Index != index || size != len(log.Data) || sum != logChecksum(log) {
 		return fmt.Errorf("%w: checksum doesn't match", ErrCorrupt)
 	}
@@ -372,31 +442,40 @@ func unsealLog(index uint64, log *raft.Log) error {
 
 // logChecksum returns the CRC-32C of all fields of an entry.
 func logChecksum(log *raft.Log) uint32 {
-	var head [37]byte
+	var head [8 + 8 + 8 + 4 + 8 + 1]byte
 	binary.BigEndian.PutUint64(head[:], log.Index)
 	binary.BigEndian.PutUint64(head[8:], log.Term)
 	binary.BigEndian.PutUint64(head[16:], uint64(log.AppendedAt.Unix())) // UnixNano could overflow
 	binary.BigEndian.PutUint32(head[24:], uint32(log.AppendedAt.Nanosecond()))
 	binary.BigEndian.PutUint64(head[28:], uint64(len(log.Data)))
 	head[36] = byte(log.Type)
+
 	sum := crc32.Update(0, castagnoli, head[:])
 	sum = crc32.Update(sum, castagnoli, log.Data)
 	return crc32.Update(sum, castagnoli, log.Extensions)
 }
 
-// logOverhead is the approximate size of an entry on disk in bytes, excluding its data and extensions.
+// logOverhead is the approximate size of an entry on disk in bytes, excluding its data and
+// extensions.
 const logOverhead = 128
 
 // logSize returns the approximate size of an entry on disk in bytes.
-func logSize(log *raft.Log) uint64 { return uint64(len(log.Data)+len(log.Extensions)) + logOverhead }
+func logSize(log *raft.Log) uint64 {
+	return uint64(len(log.Data)+len(log.Extensions)) + logOverhead
+}
 
-// In raft.db, entries are split into pieces. bbolt never splits a leaf with four or fewer values, however large they are, so appending a
-// whole entry of 256 KiB would rewrite four or five such entries. Each piece has its own raft-boltdb index, with the entry's index in the
-// high bits and the piece number in the low pieceBits bits. The first piece also holds the entry's other fields.
+// In raft.db, entries are split into pieces. bbolt never splits a leaf with four or fewer
+// values, however large they are, so appending a whole entry of 256 KiB would rewrite four or
+// five such entries. Each piece has its own raft-boltdb index, with the entry's index in the
+// high bits and the piece number in the low pieceBits bits. The first piece also holds the
+// entry's other fields.
 const (
+	// pieceBits allows entries of almost 1 GiB, and leaves 48 bits for the entry's index.
 	pieceBits = 16
-	// pieceSize is the maximum number of data bytes in a piece. An encoded piece stays below 16 KiB, because the encoding buffer grows by
-	// doubling, and so that a leaf of two pieces fits its pages. Readers accept pieces of any size.
+
+	// pieceSize is the maximum number of data bytes in a piece. An encoded piece stays below 16
+	// KiB, because the encoding buffer grows by doubling, and so that a leaf of two pieces fits
+	// its pages. Readers accept pieces of any size.
 	pieceSize = 16<<10 - 256
 
 	// maxLogIndex is the largest index of an entry.
@@ -409,16 +488,21 @@ func pieceIndex(index uint64) uint64 { return index << pieceBits }
 // lastPieceIndex returns the largest raft-boltdb index that a piece of the entry can have.
 func lastPieceIndex(index uint64) uint64 { return index<<pieceBits | (1<<pieceBits - 1) }
 
-// appendPieces splits a sealed entry into pieces and appends them to pieces. They share the entry's data.
+// appendPieces splits a sealed entry into pieces and appends them to pieces. They share the
+// entry's data.
 func appendPieces(pieces []raft.Log, sealed raft.Log) []raft.Log {
-	data := sealed.Data
-	sealed.Index = pieceIndex(sealed.Index)
-	for n := min(pieceSize, len(data)); ; n = min(pieceSize, len(data)) {
-		sealed.Data, data = data[:n], data[n:]
-		pieces = append(pieces, sealed)
-		if len(data) == 0 {
+	rest := sealed.Data
+	piece := sealed // the first piece keeps the other fields, even if there is no data
+	piece.Index = pieceIndex(sealed.Index)
+	for {
+		size := min(pieceSize, len(rest))
+		piece.Data = rest[:size]
+		pieces = append(pieces, piece)
+
+		rest = rest[size:]
+		if len(rest) == 0 {
 			return pieces
 		}
-		sealed = raft.Log{Index: sealed.Index + 1}
+		piece = raft.Log{Index: piece.Index + 1}
 	}
 }
