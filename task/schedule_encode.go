@@ -3,29 +3,39 @@ package task
 import "slices"
 
 func (s *ScheduleSpec) append(b []byte) []byte {
-	b = appendBytes(appendBytes(b, s.Expression), s.TimeZone)
-	return appendInt(appendInt(appendInt(b, s.Jitter), s.Start), s.End)
+	b = appendBytes(b, s.Expression)
+	b = appendBytes(b, s.TimeZone)
+	b = appendInt(b, s.Jitter)
+	b = appendInt(b, s.Start)
+	return appendInt(b, s.End)
 }
 
 func (s *ScheduleSpec) read(r *reader) {
-	s.Expression, s.TimeZone = r.string(), r.string()
-	s.Jitter, s.Start, s.End = r.int(), r.int(), r.int()
+	s.Expression = r.string()
+	s.TimeZone = r.string()
+	s.Jitter = r.int()
+	s.Start = r.int()
+	s.End = r.int()
 }
 
 func (p *SchedulePolicy) append(b []byte) []byte {
-	b = appendUint(append(b, byte(p.Misfire)), uint64(p.CatchUp))
-	b = append(appendInt(b, p.Grace), byte(p.Overlap))
+	b = append(b, byte(p.Misfire))
+	b = appendUint(b, uint64(p.CatchUp))
+	b = appendInt(b, p.Grace)
+	b = append(b, byte(p.Overlap))
 	return appendUint(b, uint64(p.Ledger))
 }
 
 // read decodes the basic fields of the policy, and reports whether optional fields follow.
 func (p *SchedulePolicy) read(r *reader) (more bool) {
 	misfire := r.byte()
-	if p.Misfire = MisfirePolicy(misfire &^ moreTerms); p.Misfire >= misfireCount {
+	p.Misfire = MisfirePolicy(misfire &^ moreTerms)
+	if p.Misfire >= misfireCount {
 		r.fail()
 	}
 	p.CatchUp = uint32(r.uintMax(1<<32 - 1))
-	p.Grace, p.Overlap = r.int(), OverlapPolicy(r.byteMax(byte(overlapCount-1)))
+	p.Grace = r.int()
+	p.Overlap = OverlapPolicy(r.byteMax(byte(overlapCount - 1)))
 	p.Ledger = uint32(r.uintMax(1<<32 - 1))
 	return misfire&moreTerms != 0
 }
@@ -79,7 +89,8 @@ func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, group bool) []byt
 		b = append(b, byte(s.Dialect))
 	}
 	if more&hasEnd != 0 {
-		b = appendUint(appendUint(b, uint64(p.MaxRuns)), uint64(p.MaxFailures))
+		b = appendUint(b, uint64(p.MaxRuns))
+		b = appendUint(b, uint64(p.MaxFailures))
 	}
 	if more&hasDeadline != 0 {
 		b = appendInt(b, p.Deadline)
@@ -97,12 +108,14 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 		s.Dialect = ScheduleDialect(r.byteMax(byte(dialectCount - 1)))
 	}
 	if more&hasEnd != 0 {
-		p.MaxRuns, p.MaxFailures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
+		p.MaxRuns = uint32(r.uintMax(1<<32 - 1))
+		p.MaxFailures = uint32(r.uintMax(1<<32 - 1))
 	}
 	if more&hasDeadline != 0 {
 		p.Deadline = r.int()
 	}
-	group, p.ExpandAll = more&hasGroup != 0, more&hasExpandAll != 0
+	group = more&hasGroup != 0
+	p.ExpandAll = more&hasExpandAll != 0
 	if more == 0 || more != termsPresence(s, p, group) { // the encoding must be canonical
 		r.fail()
 	}
@@ -110,9 +123,12 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 }
 
 func (c *PutSchedule) encode(b []byte) []byte {
-	b = appendTerms(appendBytes(b, c.Name), &c.Spec, &c.Policy, c.Group != nil)
+	b = appendBytes(b, c.Name)
+	b = appendTerms(b, &c.Spec, &c.Policy, c.Group != nil)
 	b = c.appendTemplate(b)
-	return appendInt(appendInt(appendWithOffset(b, uint64(b2i(c.Paused)), c.Offset), c.Next), c.Due)
+	b = appendWithOffset(b, uint64(b2i(c.Paused)), c.Offset)
+	b = appendInt(b, c.Next)
+	return appendInt(b, c.Due)
 }
 
 func (c *PutSchedule) appendTemplate(b []byte) []byte {
@@ -131,14 +147,18 @@ func (c *PutSchedule) decode(r *reader) {
 		c.Template.read(r)
 	}
 	paused, offset := r.withOffset(1)
-	c.Paused, c.Offset, c.Next, c.Due = paused == 1, offset, r.int(), r.int()
+	c.Paused = paused == 1
+	c.Offset = offset
+	c.Next = r.int()
+	c.Due = r.int()
 }
 
 func (c *DeleteSchedule) encode(b []byte) []byte { return appendBytes(b, c.Name) }
 func (c *DeleteSchedule) decode(r *reader)       { c.Name = r.string() }
 
 func (c *TriggerSchedule) encode(b []byte) []byte {
-	return append(appendWithOffset(b, uint64(len(c.Name)), c.Offset), c.Name...)
+	b = appendWithOffset(b, uint64(len(c.Name)), c.Offset)
+	return append(b, c.Name...)
 }
 
 func (c *TriggerSchedule) decode(r *reader) {
@@ -147,7 +167,9 @@ func (c *TriggerSchedule) decode(r *reader) {
 		r.fail()
 		return
 	}
-	c.Name, c.Offset, r.b = string(r.b[:size]), offset, r.b[size:]
+	c.Name = string(r.b[:size])
+	c.Offset = offset
+	r.b = r.b[size:]
 }
 
 // offsetFollows is added to a number to indicate that a ZoneOffset follows. Without an offset, the bytes are those of earlier levels.
@@ -157,14 +179,17 @@ func appendWithOffset(b []byte, n uint64, offset ZoneOffset) []byte {
 	if offset == 0 {
 		return appendUint(b, n)
 	}
-	return appendInt(appendUint(b, n|offsetFollows), int64(offset))
+	b = appendUint(b, n|offsetFollows)
+	return appendInt(b, int64(offset))
 }
 
 // withOffset decodes the output of appendWithOffset. It fails if the number exceeds limit.
 func (r *reader) withOffset(limit uint64) (n uint64, offset ZoneOffset) {
-	if n = r.uint(); n&offsetFollows != 0 {
+	n = r.uint()
+	if n&offsetFollows != 0 {
 		n &^= offsetFollows
-		if offset = r.offset(); offset == 0 {
+		offset = r.offset()
+		if offset == 0 {
 			r.fail()
 		}
 	}
@@ -192,7 +217,10 @@ func (c *SetSchedulePaused) encode(b []byte) []byte {
 	if c.Revision != 0 {
 		paused += revisionFollows
 	}
-	b = appendInt(appendInt(append(appendBytes(b, c.Name), paused), c.Next), c.Due)
+	b = appendBytes(b, c.Name)
+	b = append(b, paused)
+	b = appendInt(b, c.Next)
+	b = appendInt(b, c.Due)
 	if c.Revision != 0 {
 		b = appendUint(b, c.Revision)
 	}
@@ -202,7 +230,9 @@ func (c *SetSchedulePaused) encode(b []byte) []byte {
 func (c *SetSchedulePaused) decode(r *reader) {
 	c.Name = r.string()
 	paused := r.byteMax(revisionFollows + 1)
-	c.Paused, c.Next, c.Due = paused%revisionFollows == 1, r.int(), r.int()
+	c.Paused = paused%revisionFollows == 1
+	c.Next = r.int()
+	c.Due = r.int()
 	if paused >= revisionFollows {
 		c.Revision = r.uint()
 	}
@@ -213,9 +243,11 @@ func (c *BackfillSchedule) encode(b []byte) []byte {
 	if len(c.Offsets) > 0 {
 		count |= offsetFollows
 	}
-	b = appendUint(appendBytes(b, c.Name), count)
+	b = appendBytes(b, c.Name)
+	b = appendUint(b, count)
 	for i, n := range c.Nominals {
-		if b = appendInt(b, n); len(c.Offsets) > 0 {
+		b = appendInt(b, n)
+		if len(c.Offsets) > 0 {
 			b = appendInt(b, int64(c.offset(i)))
 		}
 	}
@@ -231,7 +263,8 @@ func (c *BackfillSchedule) decode(r *reader) {
 	}
 	c.Nominals = make([]Time, count&^offsetFollows)
 	for i := range c.Nominals {
-		if c.Nominals[i] = r.int(); count&offsetFollows != 0 {
+		c.Nominals[i] = r.int()
+		if count&offsetFollows != 0 {
 			c.Offsets = append(c.Offsets, r.offset())
 		}
 	}
@@ -244,9 +277,13 @@ func (c *FireSchedules) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Ticks)))
 	for i := range c.Ticks {
 		t := &c.Ticks[i]
-		b = appendUint(appendBytes(b, t.Schedule), t.Revision)
-		b = appendInt(appendInt(appendInt(b, t.Nominal), t.Next), t.Due)
-		if b = appendWithOffset(b, uint64(t.Missed), t.Offset); t.Missed != 0 {
+		b = appendBytes(b, t.Schedule)
+		b = appendUint(b, t.Revision)
+		b = appendInt(b, t.Nominal)
+		b = appendInt(b, t.Next)
+		b = appendInt(b, t.Due)
+		b = appendWithOffset(b, uint64(t.Missed), t.Offset)
+		if t.Missed != 0 {
 			b = appendInt(b, t.Last)
 		}
 	}
@@ -266,10 +303,15 @@ func (c *FireSchedules) decode(r *reader) {
 	c.Ticks = make([]ScheduleTick, r.uintMax(uint64(len(r.b)/minScheduleTick)))
 	for i := range c.Ticks {
 		t := &c.Ticks[i]
-		t.Schedule, t.Revision = r.string(), r.uint()
-		t.Nominal, t.Next, t.Due = r.int(), r.int(), r.int()
+		t.Schedule = r.string()
+		t.Revision = r.uint()
+		t.Nominal = r.int()
+		t.Next = r.int()
+		t.Due = r.int()
 		missed, offset := r.withOffset(1<<32 - 1)
-		if t.Missed, t.Offset = uint32(missed), offset; t.Missed != 0 {
+		t.Missed = uint32(missed)
+		t.Offset = offset
+		if t.Missed != 0 {
 			t.Last = r.int()
 		}
 	}

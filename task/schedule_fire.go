@@ -341,12 +341,15 @@ type scheduleProgress struct {
 }
 
 func (t *scheduleProgress) append(b []byte) []byte {
-	return append(appendUint(appendUint(b, uint64(t.runs)), uint64(t.failures)), byte(t.ended))
+	b = appendUint(b, uint64(t.runs))
+	b = appendUint(b, uint64(t.failures))
+	return append(b, byte(t.ended))
 }
 
 func (t *scheduleProgress) read(r *reader) {
 	if len(r.b) > 0 {
-		t.runs, t.failures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
+		t.runs = uint32(r.uintMax(1<<32 - 1))
+		t.failures = uint32(r.uintMax(1<<32 - 1))
 		t.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
 	}
 }

@@ -33,13 +33,16 @@ const (
 )
 
 func (g *TaskGroup) append(b []byte) []byte {
-	b = appendUint(appendBytes(append(b, byte(g.Kind)), g.Name), uint64(len(g.Tasks)))
+	b = append(b, byte(g.Kind))
+	b = appendBytes(b, g.Name)
+	b = appendUint(b, uint64(len(g.Tasks)))
 	for i := range g.Tasks {
 		b = g.Tasks[i].append(b)
 	}
 	if g.Kind == BatchGroup {
 		for _, t := range g.Callbacks {
-			if b = appendBool(b, t != nil); t != nil {
+			b = appendBool(b, t != nil)
+			if t != nil {
 				b = t.append(b)
 			}
 		}
@@ -48,7 +51,8 @@ func (g *TaskGroup) append(b []byte) []byte {
 }
 
 func (g *TaskGroup) read(r *reader) {
-	if g.Kind = GroupKind(r.byteMax(byte(groupKinds - 1))); g.Kind == NoGroup {
+	g.Kind = GroupKind(r.byteMax(byte(groupKinds - 1)))
+	if g.Kind == NoGroup {
 		r.fail()
 	}
 	g.Name = r.string()
@@ -100,7 +104,8 @@ func (t *NewTask) isTemplate() bool {
 func (s *schedule) group() *TaskGroup {
 	r := reader{b: s.template}
 	g := &TaskGroup{}
-	if g.read(&r); r.done() != nil {
+	g.read(&r)
+	if r.done() != nil {
 		panic("task: a schedule's template in memory doesn't decode")
 	}
 	return g

@@ -83,27 +83,36 @@ type ledger struct {
 }
 
 func (e *LedgerEntry) append(b []byte) []byte {
-	b = append(b, byte(e.Outcome)|byte(e.Origin)<<4|byte(e.Group)<<6, byte(e.Code))
+	kind := byte(e.Outcome)
+	kind |= byte(e.Origin) << 4
+	kind |= byte(e.Group) << 6
+	b = append(b, kind)
+	b = append(b, byte(e.Code))
 	b = appendInt(b, e.Nominal/second)
 	b = appendUint(b, uint64(e.Task))
 	b = appendUint(b, uint64(e.Late/1000))
 	if e.Outcome == TickMissed {
-		b = appendInt(appendUint(b, uint64(e.Missed)), e.Last/second)
+		b = appendUint(b, uint64(e.Missed))
+		b = appendInt(b, e.Last/second)
 	}
 	return b
 }
 
 func (e *LedgerEntry) read(r *reader) {
 	kind := r.byte()
-	e.Outcome, e.Origin, e.Group = LedgerOutcome(kind&15), TickOrigin(kind>>4&3), GroupKind(kind>>6)
+	e.Outcome = LedgerOutcome(kind & 15)
+	e.Origin = TickOrigin(kind >> 4 & 3)
+	e.Group = GroupKind(kind >> 6)
 	if e.Outcome >= outcomesOfTicks || e.Origin >= originCount || e.Group >= groupKinds {
 		r.fail()
 	}
 	e.Code = Code(r.byteMax(byte(codeCount - 1)))
-	e.Nominal, e.Task = r.seconds(), ID(r.uint())
+	e.Nominal = r.seconds()
+	e.Task = ID(r.uint())
 	e.Late = Duration(r.uintMax(1<<50)) * 1000
 	if e.Outcome == TickMissed {
-		e.Missed, e.Last = uint32(r.uintMax(1<<32-1)), r.seconds()
+		e.Missed = uint32(r.uintMax(1<<32 - 1))
+		e.Last = r.seconds()
 	}
 }
 

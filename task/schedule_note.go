@@ -113,7 +113,9 @@ func (n *ScheduleNotes) rewind(w *timeRewind) {
 }
 
 func (n *ScheduleNotes) append(b []byte) []byte {
-	return appendInt(n.Acknowledgement.append(n.Pause.append(b)), n.Through)
+	b = n.Pause.append(b)
+	b = n.Acknowledgement.append(b)
+	return appendInt(b, n.Through)
 }
 
 func (n *ScheduleNotes) read(r *reader) {
@@ -126,15 +128,23 @@ func (n *ScheduleNotes) read(r *reader) {
 }
 
 func (n *OperatorNote) append(b []byte) []byte {
-	return appendBytes(appendBytes(appendInt(b, n.At), n.By), n.Reason)
+	b = appendInt(b, n.At)
+	b = appendBytes(b, n.By)
+	return appendBytes(b, n.Reason)
 }
 
 func (n *OperatorNote) read(r *reader) {
-	n.At, n.By, n.Reason = r.int(), strings.Clone(r.string()), strings.Clone(r.string())
+	n.At = r.int()
+	n.By = strings.Clone(r.string())
+	n.Reason = strings.Clone(r.string())
 }
 
 func (c *AcknowledgeSchedule) encode(b []byte) []byte {
-	return appendInt(appendBytes(b, c.Name), c.Through)
+	b = appendBytes(b, c.Name)
+	return appendInt(b, c.Through)
 }
 
-func (c *AcknowledgeSchedule) decode(r *reader) { c.Name, c.Through = r.string(), r.int() }
+func (c *AcknowledgeSchedule) decode(r *reader) {
+	c.Name = r.string()
+	c.Through = r.int()
+}

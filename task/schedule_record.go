@@ -9,9 +9,12 @@ import (
 
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
-	b = appendUint(appendBytes(append(b, recordVersion), s.name), s.revision)
+	b = append(b, recordVersion)
+	b = appendBytes(b, s.name)
+	b = appendUint(b, s.revision)
 	b = appendTerms(b, &s.spec, &s.policy, s.groupSize > 0)
-	b = appendInt(appendInt(b, s.created), s.updated)
+	b = appendInt(b, s.created)
+	b = appendInt(b, s.updated)
 	return append(b, s.template...)
 }
 
@@ -27,7 +30,8 @@ const tagAcknowledged = 1
 
 func (s *schedule) appendTags(b []byte) []byte {
 	if len(s.acknowledged) > 0 {
-		b = appendIDs(append(b, tagAcknowledged), s.acknowledged)
+		b = append(b, tagAcknowledged)
+		b = appendIDs(b, s.acknowledged)
 	}
 	return b
 }
@@ -45,25 +49,40 @@ func (s *schedule) readTag(tag byte, r *reader) {
 func (s *schedule) appendState(b []byte) []byte {
 	noted := s.notes != ScheduleNotes{}
 	if tags := s.appendTags(nil); len(tags) > 0 {
-		b = appendBytes(append(b, taggedScheduleState), tags)
+		b = append(b, taggedScheduleState)
+		b = appendBytes(b, tags)
 	} else {
 		b = append(b, recordVersion)
 	}
-	b = append(b, byte(b2i(s.paused)+hasGaps*b2i(len(s.gaps) > 0)+hasNotes*b2i(noted)))
+	flags := byte(b2i(s.paused))
+	if len(s.gaps) > 0 {
+		flags |= hasGaps
+	}
+	if noted {
+		flags |= hasNotes
+	}
+	b = append(b, flags)
 	if len(s.gaps) > 0 {
 		b = s.gaps.append(b)
 	}
 	if noted {
 		b = s.notes.append(b)
 	}
-	b = appendInt(appendInt(b, s.next), s.due)
-	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
-	b = appendIDs(appendUint(b, s.ledger.next), s.live)
+	b = appendInt(b, s.next)
+	b = appendInt(b, s.due)
+	b = appendInt(b, s.queued.nominal)
+	b = appendInt(b, s.queued.due)
+	b = appendWithOffset(b, uint64(s.queued.origin), s.queued.offset)
+	b = appendUint(b, s.ledger.next)
+	b = appendIDs(b, s.live)
 	switch { // the last parts are optional, so that the record of an earlier level keeps its bytes
 	case len(s.runs.ended) > 0:
-		return s.runs.append(s.early.append(s.progress.append(b)))
+		b = s.progress.append(b)
+		b = s.early.append(b)
+		return s.runs.append(b)
 	case len(s.early) > 0:
-		return s.early.append(s.progress.append(b))
+		b = s.progress.append(b)
+		return s.early.append(b)
 	case s.progress != scheduleProgress{}:
 		return s.progress.append(b)
 	}
@@ -71,7 +90,9 @@ func (s *schedule) appendState(b []byte) []byte {
 }
 
 func (k *ledgerBlock) append(b []byte) []byte {
-	return append(appendUint(append(b, recordVersion), uint64(k.count)), k.b...)
+	b = append(b, recordVersion)
+	b = appendUint(b, uint64(k.count))
+	return append(b, k.b...)
 }
 
 // ledgerKey is the key of a block's record.
@@ -132,15 +153,20 @@ func (m *Machine) loadSchedule(id ID, value []byte) error {
 	if r.byte() != recordVersion {
 		return errCorrupt
 	}
-	s := &schedule{id: id, name: strings.Clone(r.string()), revision: r.uint()}
+	s := &schedule{id: id}
+	s.name = strings.Clone(r.string())
+	s.revision = r.uint()
 	group := readTerms(&r, &s.spec, &s.policy)
-	s.spec.Expression, s.spec.TimeZone = strings.Clone(s.spec.Expression), strings.Clone(s.spec.TimeZone)
-	s.created, s.updated = r.int(), r.int()
+	s.spec.Expression = strings.Clone(s.spec.Expression)
+	s.spec.TimeZone = strings.Clone(s.spec.TimeZone)
+	s.created = r.int()
+	s.updated = r.int()
 	s.template = slices.Clone(r.b)
 	if group {
 		var g TaskGroup
 		g.read(&r)
-		if s.groupSize = len(g.Tasks); !g.valid() {
+		s.groupSize = len(g.Tasks)
+		if !g.valid() {
 			return errCorrupt
 		}
 	} else {
@@ -153,7 +179,8 @@ func (m *Machine) loadSchedule(id ID, value []byte) error {
 	if _, taken := m.schedules.byName[s.name]; taken || id >= m.nextID || s.name == "" {
 		return errCorrupt
 	}
-	m.schedules.byName[s.name], m.schedules.byID[id] = s, s
+	m.schedules.byName[s.name] = s
+	m.schedules.byID[id] = s
 	m.schedules.bytes += s.size()
 	return nil
 }
@@ -167,29 +194,39 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	}
 	if version == taggedScheduleState {
 		tail := reader{b: r.bytes()}
-		if tail.tail(s); tail.done() != nil || len(s.acknowledged) == 0 {
+		tail.tail(s)
+		if tail.done() != nil || len(s.acknowledged) == 0 {
 			return errCorrupt
 		}
 	}
 	flags := r.byteMax(1 + hasGaps + hasNotes)
-	if s.paused = flags%hasGaps == 1; flags&hasGaps != 0 {
+	s.paused = flags%hasGaps == 1
+	if flags&hasGaps != 0 {
 		s.gaps.read(&r)
 	}
 	if flags&hasNotes != 0 {
 		s.notes.read(&r)
 	}
-	next, due := r.int(), r.int()
-	s.queued = occurrence{nominal: r.int(), due: r.int()}
+	next := r.int()
+	due := r.int()
+	s.queued.nominal = r.int()
+	s.queued.due = r.int()
 	origin, offset := r.withOffset(uint64(originCount - 1))
-	s.queued.origin, s.queued.offset = TickOrigin(origin), offset
-	s.ledger.next, s.live = r.uint(), r.ids()
+	s.queued.origin = TickOrigin(origin)
+	s.queued.offset = offset
+	s.ledger.next = r.uint()
+	s.live = r.ids()
 	s.progress.read(&r)
 	s.early.read(&r)
 	var runs runLog
 	if len(r.b) > 0 {
 		runs.read(&r)
 	}
-	if r.done() != nil || s.progress.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {
+	if r.done() != nil || s.ledger.next == 0 || !slices.IsSorted(s.live) {
+		return errCorrupt
+	}
+	stopped := s.paused || s.progress.ended != NotEnded
+	if stopped && next != 0 || !wholeSeconds(next) || due < next {
 		return errCorrupt
 	}
 	s.runs = runs
@@ -207,7 +244,8 @@ func (m *Machine) loadLedger(key, value []byte) error {
 	if !ok || r.byte() != recordVersion {
 		return errCorrupt
 	}
-	k := ledgerBlock{first: binary.BigEndian.Uint64(key[8:]), count: int(r.uintMax(ledgerBlockEntries))}
+	k := ledgerBlock{first: binary.BigEndian.Uint64(key[8:])}
+	k.count = int(r.uintMax(ledgerBlockEntries))
 	k.b = slices.Clone(r.b)
 	if _, err := k.entries(); r.bad || err != nil || k.count == 0 {
 		return errCorrupt

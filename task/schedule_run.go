@@ -172,7 +172,8 @@ func (l *runLog) append(b []byte) []byte {
 	for i := range l.ended {
 		b = l.ended[i].append(b)
 	}
-	if b = appendBool(b, l.success.ID != 0); l.success.ID != 0 {
+	b = appendBool(b, l.success.ID != 0)
+	if l.success.ID != 0 {
 		b = l.success.append(b)
 	}
 	return b
@@ -202,15 +203,23 @@ func (l *runLog) valid() bool {
 }
 
 func (run *Run) append(b []byte) []byte {
-	b = appendBool(appendBool(append(b, byte(run.Group), byte(run.State)), run.Retried), run.Superseded)
-	b = appendInt(appendUint(b, uint64(run.ID)), run.Nominal)
-	return appendInt(appendInt(b, run.Created-run.Nominal), run.Ended-run.Created)
+	b = append(b, byte(run.Group))
+	b = append(b, byte(run.State))
+	b = appendBool(b, run.Retried)
+	b = appendBool(b, run.Superseded)
+	b = appendUint(b, uint64(run.ID))
+	b = appendInt(b, run.Nominal)
+	b = appendInt(b, run.Created-run.Nominal)
+	return appendInt(b, run.Ended-run.Created)
 }
 
 func (run *Run) read(r *reader) {
-	run.Group, run.State = GroupKind(r.byteMax(byte(groupKinds-1))), State(r.byte())
-	run.Retried, run.Superseded = r.bool(), r.bool()
-	run.ID, run.Nominal = ID(r.uint()), r.int()
+	run.Group = GroupKind(r.byteMax(byte(groupKinds - 1)))
+	run.State = State(r.byte())
+	run.Retried = r.bool()
+	run.Superseded = r.bool()
+	run.ID = ID(r.uint())
+	run.Nominal = r.int()
 	run.Created = run.Nominal + r.int()
 	run.Ended = run.Created + r.int()
 	if run.ID == 0 || run.State != Completed && run.State != DeadLetter && run.State != Cancelled {
