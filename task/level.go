@@ -316,6 +316,8 @@ const (
 	LevelWarningAlerts = level11
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11
+	// levelTriggerKeepsRun: a trigger replaces an outdated run only if no worker takes its kind.
+	levelTriggerKeepsRun = level11
 	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a
 	// queue with a rate.
 	levelExpiredReportsYield = level11

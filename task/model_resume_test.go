@@ -9,6 +9,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// levelTriggerKeepsRun is the feature level from which a trigger replaces only a run whose kind no worker takes.
+const levelTriggerKeepsRun = 11
+
 // levelResume is the feature level from which a tick ends backoffs and replaces outdated runs.
 const levelResume = 10
 
@@ -60,7 +63,7 @@ func (m *model) endBackoffs(s *modelSchedule) {
 }
 
 // isReplaceable reports whether a deploy has left a run that no worker can run.
-func (m *model) isReplaceable(s *modelSchedule, id task.ID) bool {
+func (m *model) isReplaceable(s *modelSchedule, id task.ID, by task.TickOrigin) bool {
 	if m.groupOf(id) != task.NoGroup {
 		return false
 	}
@@ -71,7 +74,8 @@ func (m *model) isReplaceable(s *modelSchedule, id task.ID) bool {
 	outdated := t.EnqueuedAt <= s.UpdatedAt && (s.Group != nil || t.Kind != current.Kind || string(t.Payload) != string(current.Payload))
 	hasWorkers := slices.ContainsFunc(m.sessions, func(w *modelSession) bool { return m.entry(w, t.Queue) >= 0 })
 	abandoned := hasWorkers && !m.isTaken(t.Queue, t.Kind) && (t.Token == 0 || m.isTaken(current.Queue, current.Kind))
-	return t.State != task.Running && outdated && (t.Unreached.Since != 0 || abandoned)
+	unreached := t.Unreached.Since != 0 && (by != task.FromTrigger || m.level < levelTriggerKeepsRun)
+	return t.State != task.Running && outdated && (unreached || abandoned)
 }
 
 func (m *model) isTaken(queue, kind string) bool {
@@ -82,7 +86,7 @@ func (m *model) isTaken(queue, kind string) bool {
 
 // replaceOutdated cancels the runs of a schedule for a tick, and reports whether it did.
 func (m *model) replaceOutdated(s *modelSchedule, t modelTick) bool {
-	kept := slices.ContainsFunc(s.Live, func(id task.ID) bool { return !m.isReplaceable(s, id) })
+	kept := slices.ContainsFunc(s.Live, func(id task.ID) bool { return !m.isReplaceable(s, id, t.origin) })
 	if m.level < levelResume || s.Policy.Overlap != task.OverlapSkip || len(s.Live) == 0 || kept || m.heldByPause(s, t) || !m.wouldAccept(s, t) {
 		return false
 	}
@@ -111,7 +115,7 @@ func TestOutagesAndDeploysMatchModel(t *testing.T) {
 		open := func() task.Command {
 			return &task.OpenSession{Queues: []task.QueueWeight{{Queue: some(r, "queue", "q", "*"), Weight: 1}}, Kinds: []string{some(r, "takes", "a", "b")}}
 		}
-		g.apply(t, 1, &task.RaiseFeatureLevel{Level: levelResume}, put(), open())
+		g.apply(t, 1, &task.RaiseFeatureLevel{Level: some[uint32](r, "level", levelResume, levelTriggerKeepsRun)}, put(), open())
 		for range 25 {
 			g.clock += second
 			s := g.model.schedule("s")
@@ -119,6 +123,9 @@ func TestOutagesAndDeploysMatchModel(t *testing.T) {
 			g.apply(t, 1, &task.FireSchedules{Ticks: []task.ScheduleTick{tick}}, &task.Tick{}, &task.Lease{Session: r.session(), Max: 1})
 			closeSession := func() task.Command { return &task.CloseSession{Session: r.session()} }
 			g.apply(t, 1, some(r, "command", r.finish, r.finish, r.finish, r.finish, put, open, closeSession, r.retry, r.reschedule)())
+			if some(r, "trigger", false, true) {
+				g.apply(t, 1, &task.TriggerSchedule{Name: "s"})
+			}
 		}
 		g.check(t)
 	})

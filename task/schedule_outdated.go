@@ -1,10 +1,6 @@
 package task
 
-import (
-	"bytes"
-	"hash/crc32"
-	"slices"
-)
+import "slices"
 
 // After a deploy, a run may have a kind or payload that no worker can run any more. Under OverlapSkip it would stop its schedule, so the
 // next tick replaces it.
@@ -20,12 +16,13 @@ type replacement struct {
 // applies reports whether the tick o replaces the runs. A tick whose task would be refused replaces nothing.
 func (p replacement) applies(o occurrence) bool {
 	m, s := p.m, p.s
+	keeps := func(id ID) bool { return p.keeps(id, o.origin) }
 	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.heldByPause(s, o) &&
-		!slices.ContainsFunc(s.live, p.keeps) && m.wouldAccept(s, o)
+		!slices.ContainsFunc(s.live, keeps) && m.wouldAccept(s, o)
 }
 
 // keeps reports whether a run must stay.
-func (p replacement) keeps(id ID) bool {
+func (p replacement) keeps(id ID, origin TickOrigin) bool {
 	m := p.m
 	if m.groupOf(id) != NoGroup {
 		return true
@@ -38,7 +35,9 @@ func (p replacement) keeps(id ID) bool {
 	if !p.isOutdated(r, &current) {
 		return true
 	}
-	if m.coldOf(r).unreached.Since != 0 {
+	// The handler may have come back since the run last tried it. Whoever triggers the schedule can retry or cancel the run instead.
+	operatorDecides := origin == FromTrigger && m.level >= levelTriggerKeepsRun
+	if m.coldOf(r).unreached.Since != 0 && !operatorDecides {
 		return false
 	}
 	if served, taken := m.sessions.serve(m.queueOf(r).name, m.kindOf(r)); !served || taken {
@@ -58,21 +57,13 @@ func (p replacement) currentTask() NewTask {
 	return p.s.unexpandedTask()
 }
 
-// isOutdated reports whether a run's kind or payload differs from what the template would give its tick now. The run's payload may be on
-// disk, so only its length and checksum are compared.
+// isOutdated reports whether a run's kind or payload differs from what the template would give its tick now.
 func (p replacement) isOutdated(r *record, template *NewTask) bool {
 	if p.s.groupSize > 0 || p.m.kindOf(r) != template.Kind {
 		return true
 	}
-	offsets := []ZoneOffset{0}
-	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the tick's offset is not stored; these produce every possible date
-		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
-	}
-	return !slices.ContainsFunc(offsets, func(offset ZoneOffset) bool {
-		t := *template
-		p.s.policy.Expand(&t, p.s.name, p.m.coldOf(r).tick.nominal, offset)
-		return len(t.Payload) == int(r.payloadLen) && crc32.Checksum(t.Payload, castagnoli) == r.payloadSum
-	})
+	tick := tickRef{schedule: p.s.name, nominal: p.m.coldOf(r).tick.nominal}
+	return !slices.Contains(p.s.policy.payloadDigests(template, tick), r.payloadDigest())
 }
 
 // serve reports whether a session serves a queue, and whether one of those takes a kind. Draining sessions count.

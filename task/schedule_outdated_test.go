@@ -136,6 +136,35 @@ func TestTickReplacesOnlyAnOutdatedRunThatCannotRun(t *testing.T) {
 	}
 }
 
+func TestTriggerReplacesOnlyARunWhoseKindNoWorkerTakes(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		level uint32
+		takes string // the kind of the worker that remains
+		want  task.Code
+	}{
+		{"its kind is taken", levelTriggerKeepsRun, "old", task.ScheduleOverlap},
+		{"its kind is taken, at level 10", levelResume, "old", task.OK},
+		{"only the new kind is taken", levelTriggerKeepsRun, "new", task.OK},
+		{"its workers restart beside another program", levelTriggerKeepsRun, "other", task.ScheduleOverlap},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			d := &deploy{direct: newDirect(t)}
+			d.do(&task.RaiseFeatureLevel{Level: tt.level})
+			d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q", Kind: "old"})
+			d.run = d.fire().ID
+			d.stop(d.attempt(task.Outcome{Kind: task.OutcomeSnooze, Delay: hour, Data: []byte("the endpoint is down")}))
+			d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q", Kind: "new"})
+			d.worker("q", tt.takes)
+			same(t, "the trigger", d.do(&task.TriggerSchedule{Name: "s"})[0].Items[0].Code, tt.want)
+			if tt.want != task.OK {
+				same(t, "the run", d.state(d.run), task.Scheduled)
+				same(t, "the next tick", d.fire().Code, task.OK)
+			}
+		})
+	}
+}
+
 // TestLocalDateIsNoChange has a run whose local date differs from its date in UTC.
 func TestLocalDateIsNoChange(t *testing.T) {
 	d, policy := &deploy{direct: newDirect(t)}, task.SchedulePolicy{ExpandAll: true}

@@ -270,6 +270,8 @@ type RunTasks struct {
 	LastFailure Time
 	// LastDeath is when a task last became a dead letter.
 	LastDeath Time
+	// Starts has the time at which each running task was leased.
+	Starts []Time
 }
 
 // RunRetry describes an unfinished task that has failed, or that retries a step.
@@ -338,6 +340,7 @@ func (t *RunTasks) note(r *record, x *extra) {
 		t.LastDeath = max(t.LastDeath, x.at)
 	case Running:
 		t.Running = first(t.Running, r.id)
+		t.Starts = append(t.Starts, x.started)
 	case Scheduled, Blocked:
 		t.Waiting = first(t.Waiting, r.id)
 	}

@@ -171,7 +171,11 @@ func (e *Schedule) Error() string {
 			return fmt.Sprintf("schedule %q already has a queued tick, and its overlap policy allows only one: "+
 				"wait for the unfinished run, or find it with 'rowlock schedule history' and end it with 'rowlock task cancel ID'", e.Name)
 		}
-		what := [...]string{task.NoGroup: "task", task.WorkflowGroup: "workflow", task.BatchGroup: "batch"}[e.Group]
+		if e.Group == task.NoGroup {
+			return fmt.Sprintf("task %[1]s of schedule %[2]q has not finished, and the overlap policy forbids another run: "+
+				"if it is waiting, run it now with 'rowlock task retry %[1]s', or give it up with 'rowlock task cancel %[1]s'", e.ID, e.Name)
+		}
+		what := [...]string{task.WorkflowGroup: "workflow", task.BatchGroup: "batch"}[e.Group]
 		return fmt.Sprintf("%[1]s %[2]s of schedule %[3]q has not finished, and the overlap policy forbids another run: "+
 			"wait, or end it with 'rowlock %[1]s cancel %[2]s'", what, e.ID, e.Name)
 	case task.UniqueTaken:

@@ -1,0 +1,135 @@
+package task
+
+import (
+	"bytes"
+	"hash/crc32"
+	"slices"
+)
+
+// Storing a schedule does not change the runs that it has already created. This file compares their tasks with the current definition.
+
+// payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
+type payloadDigest struct{ length, sum uint32 }
+
+func (r *record) payloadDigest() payloadDigest { return payloadDigest{r.payloadLen, r.payloadSum} }
+
+// payloadDigests returns the digests of the payloads that a template can give a tick.
+func (p *SchedulePolicy) payloadDigests(template *NewTask, tick tickRef) []payloadDigest {
+	offsets := []ZoneOffset{0}
+	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the tick's offset is not stored; these produce every possible date
+		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
+	}
+	var digests []payloadDigest
+	for _, offset := range offsets {
+		t := *template
+		p.Expand(&t, tick.schedule, tick.nominal, offset)
+		digests = append(digests, payloadDigest{uint32(len(t.Payload)), crc32.Checksum(t.Payload, castagnoli)})
+	}
+	return digests
+}
+
+// Drift says how a task differs from the one that its schedule would create for the same tick now.
+type Drift struct {
+	ID ID
+	// Removed is set if the schedule has no corresponding task. The other fields are then unset.
+	Removed       bool
+	Kind, Payload bool
+	NewQueue      string // empty if the queue is the same
+}
+
+// taskForm has the fields in which a task can drift, and its name in a workflow.
+type taskForm struct {
+	ref, queue, kind string
+	payload          payloadDigest
+}
+
+// FirstDrift returns the first of some live tasks of a run that s would not create now. s may be a definition that is not stored.
+func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
+	if len(ids) == 0 {
+		return Drift{}, false
+	}
+	tick := tickRef{schedule: s.Name, nominal: run.Nominal}
+	current := s.formsAt(tick)
+	for _, id := range ids {
+		r := m.tasks.at(m.index.get(id))
+		form := m.formOf(r)
+		if current[form] || m.wasAddedToBatch(r, run) {
+			continue
+		}
+		template := m.templateFor(s, run, r)
+		if template == nil {
+			return Drift{ID: id, Removed: true}, true
+		}
+		drift := Drift{ID: id}
+		drift.Kind = form.kind != template.Kind
+		drift.Payload = !slices.Contains(s.Policy.payloadDigests(template, tick), form.payload)
+		if form.queue != template.Queue {
+			drift.NewQueue = template.Queue
+		}
+		return drift, true
+	}
+	return Drift{}, false
+}
+
+// formsAt returns the forms of all tasks of a tick. They are a set, so that the order of a batch's tasks does not matter.
+func (s *Schedule) formsAt(tick tickRef) map[taskForm]bool {
+	templates := []NewTask{s.Template}
+	if s.Group != nil {
+		templates = s.Group.Tasks
+	}
+	forms := map[taskForm]bool{}
+	for i := range templates {
+		t := &templates[i]
+		form := taskForm{queue: t.Queue, kind: t.Kind}
+		if s.Group != nil && s.Group.Kind == WorkflowGroup {
+			form.ref = t.Ref
+		}
+		for _, digest := range s.Policy.payloadDigests(t, tick) {
+			form.payload = digest
+			forms[form] = true
+		}
+	}
+	return forms
+}
+
+func (m *Machine) formOf(r *record) taskForm {
+	_, ref := m.membership(r)
+	return taskForm{
+		ref:     ref,
+		queue:   first(m.coldOf(r).origin, m.queueOf(r).name), // a dead letter may have been moved
+		kind:    m.kindOf(r),
+		payload: r.payloadDigest(),
+	}
+}
+
+// wasAddedToBatch reports whether a handler added a task to a run, so that it never had a template.
+func (m *Machine) wasAddedToBatch(r *record, run *Run) bool {
+	batch := m.batches.byID[run.ID]
+	return batch != nil && r.enqueued > batch.created
+}
+
+// templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a workflow correspond by ref, and those of a
+// batch by position, if their number is the same.
+func (m *Machine) templateFor(s *Schedule, run *Run, r *record) *NewTask {
+	if s.Group == nil && run.Group == NoGroup {
+		return &s.Template
+	}
+	if s.Group == nil || s.Group.Kind != run.Group {
+		return nil
+	}
+	templates := s.Group.Tasks
+	if run.Group == BatchGroup {
+		position := int(r.id - run.ID - 1)
+		if len(templates) != m.membersOf(run.ID) || position >= len(templates) {
+			return nil
+		}
+		return &templates[position]
+	}
+	_, ref := m.membership(r)
+	for i := range templates {
+		if templates[i].Ref == ref {
+			return &templates[i]
+		}
+	}
+	return nil
+}
