@@ -62,8 +62,8 @@ type Config struct {
 	Codec Codec
 	// Middleware wraps every enqueue. The first element is the outermost.
 	Middleware []Middleware
-	// Logger receives messages about lost connections, and about schedules that Sync skips. If nil, only those schedules and a failure to
-	// make the first connection are logged, to slog.Default().
+	// Logger receives messages about lost connections, and warnings about schedules. If nil, only those warnings and a failure to make the
+	// first connection are logged, to slog.Default().
 	Logger *slog.Logger
 }
 

@@ -240,6 +240,9 @@ func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
 // Delete deletes a queue with its settings and finished tasks. It returns ErrState if the queue has live tasks, including dead letters, or
 // is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
 func (q Queues) Delete(ctx context.Context, name string) error {
-	_, err := q.service.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)})
+	resp, err := q.service.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)})
+	if warning := resp.GetWarning(); warning != "" {
+		q.client.warnings.WarnContext(ctx, "deleted a queue that is in use", "queue", name, "warning", warning)
+	}
 	return err
 }

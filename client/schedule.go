@@ -22,7 +22,8 @@ type ScheduleInfo struct {
 	TimeZone   string `json:"time_zone,omitempty" api:"spec.time_zone"` // empty means UTC
 	// Description says in English when the schedule fires. Older servers omit it.
 	Description string `json:"description,omitempty"`
-	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a mistyped placeholder.
+	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a mistyped placeholder, and earlier
+	// runs that fail with an outdated definition.
 	Warnings []string `json:"warnings,omitempty" api:"-"`
 	// Jitter is the maximum delay of a tick after its nominal time.
 	Jitter  time.Duration `json:"-" api:"spec.jitter"` // JSON has jitter_seconds
@@ -163,7 +164,7 @@ func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warning
 // Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron expression with five or six fields, @hourly,
 // @daily, @weekly, @monthly, @yearly, or an interval such as "@every 90s". Each tick enqueues a task with args, after expanding
 // {{nominal_time}}, {{nominal_unix}}, {{nominal_date}} and {{schedule}} in their JSON and the unique key. Use TaskOptions to set the task's
-// options. Check the Warnings of the result.
+// options. The server's warnings are in the result, and are logged to [Config].Logger unless the put is a preview.
 func (s Schedules) Put(ctx context.Context, name, expression string, args Args, options ...ScheduleOption) (*ScheduleInfo, error) {
 	t, err := build(args, nil)
 	if err != nil {
@@ -215,7 +216,17 @@ func (s Schedules) put(ctx context.Context, name, expression string, req *rowloc
 	}
 	info := convert[ScheduleInfo](resp.GetSchedule())
 	info.Warnings = resp.GetWarnings()
+	if !req.GetDryRun() {
+		s.warn(ctx, name, info.Warnings...)
+	}
 	return info, nil
+}
+
+// warn logs the server's warnings about a schedule.
+func (s Schedules) warn(ctx context.Context, name string, warnings ...string) {
+	for _, warning := range warnings {
+		s.logger.WarnContext(ctx, "a schedule needs attention", "schedule", name, "warning", warning)
+	}
 }
 
 // Get returns a schedule, or ErrNotFound.
@@ -247,7 +258,10 @@ func (s Schedules) Pause(ctx context.Context, name string) error {
 
 // PauseWithReason is like Pause, and records a reason of up to 256 bytes in the audit log and in the schedule's Health.
 func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) error {
-	_, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)})
+	resp, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)})
+	if warning := resp.GetWarning(); warning != "" {
+		s.warn(ctx, name, warning)
+	}
 	return err
 }
 

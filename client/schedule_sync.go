@@ -34,7 +34,8 @@ var errEnded = errors.New("all its ticks are in the past")
 // any. An existing schedule keeps its history and paused state, and its next tick unless the times change. Sync is safe to repeat after an
 // error and at every start of a program, and ignores [WithRequestID]. It needs the operator role.
 //
-// If the cluster lacks a schedule whose ticks are all in the past, Sync skips it and logs a warning to [Config].Logger.
+// If the cluster lacks a schedule whose ticks are all in the past, Sync skips it and logs a warning to [Config].Logger. It also logs
+// the server's warnings.
 func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o SyncOptions) (deleted []string, err error) {
 	ctx = context.WithValue(ctx, requestIDKey{}, nil) // one ID cannot serve several requests
 	names := map[string]bool{}
@@ -60,7 +61,7 @@ func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o Sync
 	return s.prune(ctx, names, o)
 }
 
-// putDeclared validates or stores a schedule. Only the last pass warns that it is skipped.
+// putDeclared validates or stores a schedule. Only the last pass logs warnings.
 func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview, last bool) (err error) {
 	options := append(slices.Clip(d.Options), func(r *rowlockv1.PutScheduleRequest) error {
 		if r.GetDryRun() {
@@ -69,16 +70,20 @@ func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview,
 		r.DryRun, r.SkipIfEnded = preview, true
 		return nil
 	})
+	var info *ScheduleInfo
 	switch {
 	case (d.Args == nil) == (d.Workflow == nil):
 		err = fmt.Errorf("%w: set either Args or Workflow", ErrInvalid)
 	case d.Workflow != nil:
-		_, err = s.PutWorkflow(ctx, d.Name, d.Expression, d.Workflow, options...)
+		info, err = s.PutWorkflow(ctx, d.Name, d.Expression, d.Workflow, options...)
 	default:
-		_, err = s.Put(ctx, d.Name, d.Expression, d.Args, options...)
+		info, err = s.Put(ctx, d.Name, d.Expression, d.Args, options...)
 	}
 	if err != nil && !errors.Is(err, errEnded) {
 		return fmt.Errorf("schedule %q: %w", d.Name, err)
+	}
+	if err == nil && preview && last {
+		s.warn(ctx, d.Name, info.Warnings...)
 	}
 	if err != nil && last {
 		s.logger.WarnContext(ctx, "skipped a declared schedule", "schedule", d.Name, "reason", err)

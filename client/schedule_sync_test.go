@@ -100,3 +100,38 @@ func TestSyncSkipsAnEndedSchedule(t *testing.T) {
 		t.Errorf("got the schedules %v and %v, want only ended-backup", deleted, err)
 	}
 }
+
+func TestScheduleWarningsAreLogged(t *testing.T) {
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	var log bytes.Buffer
+	c, err := server.Connect(client.Config{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	check(c, err)
+	defer c.Close()
+	logged := func(step, want string) {
+		t.Helper()
+		if strings.Count(log.String(), want) != 1 {
+			t.Errorf("%s: got the log %q, want %q once", step, &log, want)
+		}
+		log.Reset()
+	}
+	ctx, s := t.Context(), c.Schedules()
+	check(s.Put(ctx, "moved", "@yearly", Report{}, client.TaskOptions(client.Queue("moved-from"))))
+	defer s.Delete(ctx, "moved")
+	check(s.Trigger(ctx, "moved"))
+	options := []client.ScheduleOption{client.TaskOptions(client.Queue("moved-to"))}
+	declared := []client.DeclaredSchedule{{Name: "moved", Expression: "@yearly", Args: Report{}, Options: options}}
+	for _, dryRun := range []bool{true, false} {
+		check(s.Sync(ctx, declared, client.SyncOptions{DryRun: dryRun}))
+		logged(fmt.Sprint("Sync with DryRun ", dryRun), "--queue moved-to")
+	}
+	check(s.Put(ctx, "moved", "@yearly", Report{}, options...))
+	logged("Put", "--queue moved-to")
+	check(nil, c.Queues().Pause(ctx, "moved-to")) // creates the queue
+	check(nil, c.Queues().Delete(ctx, "moved-to"))
+	logged("Delete", "1 schedule (moved)")
+}

@@ -201,7 +201,10 @@ func (s *queueService) DeleteQueue(ctx context.Context, req *pb.DeleteQueueReque
 		s.awaitPurge(ctx, req.GetName())
 	}
 	_, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), &task.DeleteQueue{Queue: req.GetName()}), false)
-	return &pb.DeleteQueueResponse{}, err
+	if err != nil {
+		return nil, err
+	}
+	return &pb.DeleteQueueResponse{Warning: s.deleteWarning(ctx, req.GetName())}, nil
 }
 
 const maxPurgeWait, purgePoll = 5 * time.Second, 10 * time.Millisecond

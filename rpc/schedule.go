@@ -72,6 +72,7 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		}
 		out := viewSchedule(preview(cmd), true)
 		out.NextTimes = nextTimes(parsed, cmd.Next)
+		warnings = append(warnings, s.putWarnings(ctx, cmd)...)
 		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 	}
 	if err := s.store(ctx, cmd, req.GetRequestId()); err != nil {
@@ -81,6 +82,7 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if err != nil {
 		return nil, err
 	}
+	warnings = append(warnings, s.putWarnings(ctx, cmd)...)
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 }
 
@@ -170,7 +172,7 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 	var v task.Schedule
 	var health *pb.ScheduleHealth
 	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
-		v, health = *found, diagnosis.NewExaminer(view, s.node.Sessions(), s.now(), permit.From(ctx).Reads).Schedule(found, s.waits).ScheduleHealth
+		v, health = *found, s.examiner(ctx, view).Schedule(found, s.waits).ScheduleHealth
 	})
 	if err != nil {
 		return nil, err
@@ -206,6 +208,11 @@ func (s *scheduleService) readSchedule(ctx context.Context, name string, stale b
 	})
 }
 
+// examiner returns an Examiner that quotes only the errors that the caller may read.
+func (s *scheduleService) examiner(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
+	return diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
+}
+
 func noSchedule(name string) error {
 	return &fault.Schedule{Name: name, Code: task.NoSuchSchedule}
 }
@@ -228,7 +235,7 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 	out.NextCursor, err = visiblePage[task.Schedule]{
 		kind: listSchedules, query: queryHash(nil, query...), stale: req.GetStale(), step: diagnosis.ExaminedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
-			exam = diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
+			exam = s.examiner(ctx, v)
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
@@ -264,7 +271,10 @@ func (s *scheduleService) PauseSchedule(ctx context.Context, req *pb.PauseSchedu
 	}
 	// The schedule takes the reason from the request's audit note.
 	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), &task.SetSchedulePaused{Name: req.GetName(), Paused: true})
-	return &pb.PauseScheduleResponse{}, err
+	if err != nil {
+		return nil, err
+	}
+	return &pb.PauseScheduleResponse{Warning: s.pauseWarning(ctx, req.GetName())}, nil
 }
 
 // ResumeSchedule resumes a schedule at its first future tick.
@@ -345,7 +355,7 @@ func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListS
 		if !ok {
 			return false, noSchedule(req.GetName())
 		}
-		exam := diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
+		exam := s.examiner(ctx, v)
 		for _, e := range entries {
 			tick := message.ViewTick(req.GetName(), &e)
 			if e.Outcome == task.TickFired && e.Group == task.NoGroup && v.LiveState(e.Task) == task.DeadLetter {
@@ -370,7 +380,7 @@ func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerSc
 		if stored, ok := v.Schedule(cmd.Name); ok {
 			cmd.Offset = cron.Offset(&stored.Spec, max(s.now().UnixMicro(), v.Now()), v.FeatureLevel())
 			if permit.From(ctx).Covers(stored.Queues()...) {
-				out.FailedRuns = diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads).FailedRuns(&stored)
+				out.FailedRuns = s.examiner(ctx, v).FailedRuns(&stored)
 			}
 		}
 		return nil

@@ -151,6 +151,53 @@ func TestAcknowledgementCoversTheRetriesOfItsRun(t *testing.T) {
 	})
 }
 
+// TestAcknowledgedRunHasADeadlinePerAttempt has default retries, and other tasks that succeed in the same queue.
+func TestAcknowledgedRunHasADeadlinePerAttempt(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		put := &pb.PutScheduleRequest{Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 25s"}, Task: &pb.NewTask{Queue: "q"}}
+		m.must(m.schedules().PutSchedule(m.ctx(), put))
+		session := m.session("q")
+		attempt := m.leaseNext(session)
+		created := time.Now()
+		failUntil := func(age time.Duration) {
+			for time.Since(created) < age {
+				m.enqueue(&pb.NewTask{Queue: "q"})
+				m.completeWith(m.leaseNext(session), nil)
+				m.failWith(attempt, "the database is down")
+				attempt = m.leaseNext(session)
+			}
+		}
+		expect := func(step string, alerting float64) {
+			t.Helper()
+			h := m.health("s")
+			got := series(t, m.registry)["rowlock_schedule_alerting s"]
+			if got != alerting || !h.GetUnhealthy() || (h.GetAcknowledgement() == nil) != (alerting == 1) {
+				t.Fatalf("%s: got the metric %v and %q, want %v", step, got, h.GetReason(), alerting)
+			}
+		}
+		failUntil(30 * time.Second)
+		time.Sleep(70*time.Second - time.Since(created))
+		m.check(m.acknowledge("s", m.health("s")))
+		failUntil(4 * time.Minute)
+		expect("retries beyond the default deadline of 85 seconds", 0)
+		time.Sleep(80 * time.Second)
+		expect("an attempt within that deadline", 0)
+		for range 2 {
+			time.Sleep(time.Minute)
+			expect("an attempt that hangs", 1)
+		}
+		m.check(m.acknowledge("s", m.hasHealth("s", "blocked", "an attempt has been running for 3m")))
+		failUntil(10 * time.Minute)
+		expect("retries after the hang was acknowledged", 0)
+
+		put.DeadlineSeconds = 12 * 60
+		m.must(m.schedules().PutSchedule(m.ctx(), put))
+		failUntil(13 * time.Minute)
+		expect("a deadline that the user set", 1)
+	})
+}
+
 func TestPauseKeepsItsReason(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		pause := func(reason string) error {

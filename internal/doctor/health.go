@@ -130,6 +130,7 @@ type unhealthySchedules struct {
 
 type unhealthySchedule struct {
 	name   string
+	queue  string // of its first task
 	health *rowlockv1.ScheduleHealth
 	turn   int // its position among the unhealthy schedules of its queue
 }
@@ -144,14 +145,14 @@ func (u *unhealthySchedules) add(s *rowlockv1.Schedule) {
 	}
 	u.total++
 	u.byQueue[queue]++
-	u.named = append(u.named, unhealthySchedule{s.GetName(), s.GetHealth(), u.byQueue[queue]})
+	u.named = append(u.named, unhealthySchedule{s.GetName(), queue, s.GetHealth(), u.byQueue[queue]})
 	slices.SortStableFunc(u.named, func(a, b unhealthySchedule) int { return cmp.Compare(a.turn, b.turn) })
 	u.named = u.named[:min(len(u.named), maxNamed)]
 }
 
 func (u *unhealthySchedules) report(d *Doctor) {
 	for _, s := range u.named {
-		d.add(Warning, "schedule", s.name, "see its runs: rowlock schedule get "+s.name,
+		d.add(Warning, "schedule", s.name, "see its runs in queue "+s.queue+": rowlock schedule get "+s.name,
 			"%s: %s", strings.ReplaceAll(s.health.GetVerdict(), "_", " "), strings.TrimSuffix(s.health.GetReason(), "."))
 	}
 	if more := u.total - len(u.named); more > 0 {

@@ -1390,7 +1390,9 @@ func (x *DeleteQueueRequest) GetRequestId() string {
 type DeleteQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// Present if schedules use the queue, and so will create it again. Show it to the user.
+	Warning       *string `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1430,6 +1432,13 @@ func (x *DeleteQueueResponse) GetReplayed() bool {
 		return *x.Replayed
 	}
 	return false
+}
+
+func (x *DeleteQueueResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 // HoldTarget selects the tasks of a queue that a hold covers, including those that are enqueued later.
@@ -2431,10 +2440,13 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x12DeleteQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"C\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"n\n" +
 	"\x13DeleteQueueResponse\x12\x1f\n" +
-	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"l\n" +
+	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\x02 \x01(\tH\x01R\awarning\x88\x01\x01B\v\n" +
+	"\t_replayedB\n" +
+	"\n" +
+	"\b_warning\"l\n" +
 	"\n" +
 	"HoldTarget\x12\x1b\n" +
 	"\bfair_key\x18\x01 \x01(\tH\x00R\afairKey\x12\x14\n" +

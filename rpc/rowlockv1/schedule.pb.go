@@ -1218,7 +1218,8 @@ type PutScheduleResponse struct {
 	Schedule *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
-	// Parts of the request that are valid but probably unintended, such as a mistyped placeholder. Show them to the user.
+	// Parts of the request that are valid but probably unintended, such as a mistyped placeholder, and earlier runs that fail with
+	// an outdated definition. Show them to the user.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Present if the schedule was not stored because of skip_if_ended, or in a dry run would not be.
 	Skipped       *bool `protobuf:"varint,4,opt,name=skipped,proto3,oneof" json:"skipped,omitempty"`
@@ -1604,7 +1605,9 @@ func (x *PauseScheduleRequest) GetReason() string {
 type PauseScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// Present if a run keeps retrying during the pause. Show it to the user.
+	Warning       *string `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1644,6 +1647,13 @@ func (x *PauseScheduleResponse) GetReplayed() bool {
 		return *x.Replayed
 	}
 	return false
+}
+
+func (x *PauseScheduleResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 type ResumeScheduleRequest struct {
@@ -2713,10 +2723,13 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"E\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"p\n" +
 	"\x15PauseScheduleResponse\x12\x1f\n" +
-	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"J\n" +
+	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\x02 \x01(\tH\x01R\awarning\x88\x01\x01B\v\n" +
+	"\t_replayedB\n" +
+	"\n" +
+	"\b_warning\"J\n" +
 	"\x15ResumeScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +

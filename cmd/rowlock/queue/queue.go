@@ -170,10 +170,14 @@ queue. Enqueueing to the same name creates the queue again.`,
 		if err := confirm.Ask(true, "delete queue %s with its settings and its %s", args[0], render.Count(int(resp.GetQueue().GetHistoryTasks()), "finished task")); err != nil {
 			return err
 		}
-		if _, err := c.QueueAPI.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: args[0], RequestId: cli.NewRequestID()}); err != nil {
+		deleted, err := c.QueueAPI.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: args[0], RequestId: cli.NewRequestID()})
+		if err != nil {
 			return err
 		}
 		fmt.Fprintf(p.Stderr, "Queue %s was deleted.\n", args[0])
+		if warning := deleted.GetWarning(); warning != "" {
+			fmt.Fprintf(p.Stderr, "Warning: %s.\n", warning)
+		}
 		return nil
 	})
 }

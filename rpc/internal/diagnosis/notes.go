@@ -20,6 +20,35 @@ func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time 
 	return tasks.LastFailure
 }
 
+// hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. Whoever
+// acknowledges a run's retries expects it to be late, but not to hang.
+func (x *scheduleExam) hasDeadlinePerAttempt(run task.ID) bool {
+	return x.of.Policy.Deadline == 0 && x.RetriesAcknowledged(x.of.Name, run)
+}
+
+// lateSince returns when a late run became a problem, for the comparison with an acknowledgement.
+func (x *scheduleExam) lateSince(run *task.Run) task.Time {
+	if x.hasDeadlinePerAttempt(run.ID) {
+		return min(x.deadlineOf(run), x.notes.Through)
+	}
+	return x.deadlineOf(run)
+}
+
+// hungAttempt returns the start and the deadline of the newest running attempt that has passed its own deadline, or zeros.
+func (x *scheduleExam) hungAttempt(run *period) (started, deadline task.Time) {
+	if !x.hasDeadlinePerAttempt(run.ID) {
+		return 0, 0
+	}
+	allowed := usualWait + x.interval(run.Nominal)
+	for _, at := range run.tasks.Starts {
+		if at > started && x.now > at+allowed {
+			started = at
+			deadline = at + allowed
+		}
+	}
+	return started, deadline
+}
+
 // viewNote converts a note to its API message. It returns nil if the note is unknown.
 func viewNote(n *task.OperatorNote) *pb.OperatorNote {
 	if n.At == 0 {

@@ -128,8 +128,15 @@ func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
 		out.Acknowledgement = viewNote(&x.notes.Acknowledgement)
 		out.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
 	}
-	if f.task != 0 {
-		out.TaskId = f.task.String()
+	subject := f.task
+	for _, found := range [][]leftover{x.outdatedRuns(), x.retriesInPause()} {
+		if len(found) > 0 {
+			out.Reason += " " + capitalized(found[0].text) + "."
+			subject = cmp.Or(subject, found[0].task)
+		}
+	}
+	if subject != 0 {
+		out.TaskId = subject.String()
 	}
 	return report
 }
@@ -233,7 +240,14 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	}
 	began := max(run.Nominal, x.lastFailure(run.ID, &run.tasks))
 	if late {
-		effects, began = append(effects, "the deadline has passed"), max(began, x.deadlineOf(&run.Run))
+		effects = append(effects, "the deadline has passed")
+		began = max(began, x.lateSince(&run.Run))
+	}
+	if started, deadline := x.hungAttempt(run); started != 0 {
+		effects = append(effects, "an attempt has been running for "+spanText(x.now-started))
+		if deadline > x.notes.Acknowledgement.At {
+			began = max(began, deadline, run.tasks.LastFailure) // the next acknowledgement must cover the run's failures again
+		}
 	}
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
 	f.early, f.began = !due, began
@@ -282,7 +296,7 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
 		return nil // it was judged while it was open or a dead letter, and its repair must not alert again
 	default:
 		f = problemOf(verdictOverdue, run.Nominal, 0, "A run took "+spanText(run.Ended-run.Created), "it succeeded after its deadline")
-		f.began = x.deadlineOf(run)
+		f.began = x.lateSince(run)
 	}
 	f.until = until
 	return f
@@ -318,7 +332,7 @@ func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 		held = cmp.Or(x.obstacle(&x.oldest.tasks), held)
 	}
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
-	f.until, f.began = until, x.deadlineOf(&waiting)
+	f.until, f.began = until, x.lateSince(&waiting)
 	return f
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import uuid
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
@@ -15,6 +16,8 @@ from rowlock.records import FairKey, Hold, QueueInfo
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+_log = logging.getLogger("rowlock.queues")
 
 _FEATURE = "holds or limits for single fair keys"
 
@@ -78,7 +81,9 @@ class Queues(Resource):
 
     def delete(self, name: str) -> None:
         """Delete a queue with its settings and history. It must have no unfinished tasks."""
-        self._post(name, "delete")
+        response = self._post(name, "delete")
+        if warning := response.get("warning"):
+            _log.warning("queue %s: %s", name, warning)
 
     # Holds
 

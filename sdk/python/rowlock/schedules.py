@@ -213,7 +213,9 @@ class Schedules(Resource):
 
     def pause(self, name: str) -> None:
         """Pause a schedule. Ticks during the pause neither fire later nor count as missed."""
-        self._post(name, "pause")
+        response = self._post(name, "pause")
+        if warning := response.get("warning"):
+            log.warning("schedule %s: %s", name, warning)
 
     def resume(self, name: str) -> None:
         """Resume a paused schedule."""

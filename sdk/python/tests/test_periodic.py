@@ -67,6 +67,23 @@ class Declarations(unittest.TestCase):
         with self.assertRaisesRegex(InvalidError, "schedule campaign: .*before .* first tick"):
             apply_schedules(client)
 
+    def test_what_a_change_leaves_running_is_logged(self) -> None:
+        client = self.client
+        client.schedules.put("s", "@yearly", NewTask("x", "wrong"))
+        run = client.schedules.trigger("s").task_id
+        worker = {"worker_id": "w", "queues": [{"queue": "default"}]}
+        session = client.call("POST", "/v1/sessions", {"worker": worker})["session_id"]
+        [lease] = client.call("POST", f"/v1/sessions/{session}:lease", {})["tasks"]
+        client.call("POST", f"/v1/tasks/{run}:fail", {"token": lease["token"], "failure": {"message": "boom"}})
+        schedule("s", "@yearly", NewTask("x", "right"))
+        with self.assertLogs("rowlock", "WARNING") as logs:
+            apply_schedules(client)
+            client.schedules.pause("s")
+            client.cancel(run)
+            client.queues.delete("default")
+        for text in (f"task retry {run} --payload", f"task cancel {run}", "1 schedule (s)"):
+            self.assertIn(text, "\n".join(logs.output))
+
     def test_dialect_exclusions_and_warnings(self):
         with self.assertLogs("rowlock.schedules", "WARNING"):
             got = self.client.schedules.put(

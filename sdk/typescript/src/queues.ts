@@ -247,7 +247,9 @@ export class Queues {
   /** Deletes a queue with its settings and history. It must have no unfinished tasks. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     checkDelete(options);
-    await this.client.change("DELETE", `/queues/${requiredPart("the queue", name)}`, {}, options);
+    const path = `/queues/${requiredPart("the queue", name)}`;
+    const { warning } = await this.client.change<{ warning?: string }>("DELETE", path, {}, options);
+    if (warning) this.client.link.logger.warn(`rowlock: queue ${name}: ${warning}`);
   }
 
   /**

@@ -385,7 +385,9 @@ export class Schedules {
   /** Pauses a schedule. Ticks during the pause are ignored. */
   async pause(name: string, options: CallOptions = {}): Promise<void> {
     checkRequest("schedules.pause", options, this.client.link.logger);
-    await this.client.change("POST", `/schedules/${part(name)}:pause`, {}, options);
+    const path = `/schedules/${part(name)}:pause`;
+    const { warning } = await this.client.change<{ warning?: string }>("POST", path, {}, options);
+    if (warning) this.#warn(name, [warning]);
   }
 
   async resume(name: string, options: CallOptions = {}): Promise<void> {

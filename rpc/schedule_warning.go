@@ -1,0 +1,81 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/task"
+)
+
+// These warnings name what a change leaves running. The change may already be committed, so they read this member's state without
+// confirming its leadership, and a failure to read only omits the warning.
+
+// putWarnings returns the warnings about a schedule's earlier runs. It gives the same result before and after cmd is applied.
+func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
+	_ = s.readSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
+		if !v.HasSchedule(cmd) {
+			schedule.Spec = cmd.Spec
+			schedule.Policy = cmd.Policy
+			schedule.Template = cmd.Template
+			schedule.Group = cmd.Group
+			schedule.Paused = schedule.Paused || cmd.Paused
+			schedule.UpdatedAt = v.Now()
+		}
+		warnings = s.examiner(ctx, v).Leftovers(schedule)
+	})
+	return warnings
+}
+
+// pauseWarning names a run that keeps retrying although its schedule is paused, or returns nil.
+func (s *scheduleService) pauseWarning(ctx context.Context, name string) (warning *string) {
+	_ = s.readSchedule(ctx, name, true, func(v *raftfsm.View, schedule *task.Schedule) {
+		if text := s.examiner(ctx, v).PauseWarning(schedule); text != "" {
+			warning = &text
+		}
+	})
+	return warning
+}
+
+// maxNamedSchedules keeps a warning to a few lines if each customer has a schedule.
+const maxNamedSchedules = 10
+
+// deleteWarning names the schedules that use a queue, or returns nil.
+func (s *queueService) deleteWarning(ctx context.Context, queue string) *string {
+	names := s.schedulesOf(ctx, queue)
+	if len(names) == 0 {
+		return nil
+	}
+	list := strings.Join(names[:min(len(names), maxNamedSchedules)], ", ")
+	if more := len(names) - maxNamedSchedules; more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return new(fmt.Sprintf("the queue is used by %s (%s), whose next task creates it again without its settings: "+
+		"run 'rowlock schedule delete NAME' or 'rowlock schedule set NAME QUEUE'", diagnosis.CountOf(len(names), "schedule"), list))
+}
+
+// schedulesOf returns the names of the schedules that use a queue and that the caller may see. It reads pages, because a read blocks Apply.
+func (s *queueService) schedulesOf(ctx context.Context, queue string) (names []string) {
+	after := ""
+	for ctx.Err() == nil {
+		var page []task.Schedule
+		s.node.Machine(func(m *task.Machine) { page = m.Schedules("", after, diagnosis.ExaminedAtOnce) })
+		if len(page) == 0 {
+			break
+		}
+		for i := range page {
+			schedule := &page[i]
+			queues := schedule.Queues()
+			uses := slices.Contains(queues, queue) || slices.Contains(schedule.FailureQueues(), queue)
+			if uses && permit.From(ctx).Covers(queues...) {
+				names = append(names, schedule.Name)
+			}
+			after = schedule.Name
+		}
+	}
+	return names
+}

@@ -1,0 +1,140 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// warnsOfPut stores a schedule after a dry run, and then again. All three responses and the health must contain the text, or have no
+// warning if it is empty.
+func (m *member) warnsOfPut(put *pb.PutScheduleRequest, want string) {
+	m.t.Helper()
+	for _, dryRun := range []bool{true, false, false} {
+		put.DryRun = dryRun
+		resp, err := m.schedules().PutSchedule(m.ctx(), put)
+		m.check(err)
+		got := strings.Join(resp.GetWarnings(), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
+			m.t.Fatalf("dry run %v: got the warnings %q, want %q", dryRun, got, want)
+		}
+	}
+	if got := m.health(put.GetName()).GetReason(); !strings.Contains(got, want) || want == "" && strings.Contains(got, "differs") {
+		m.t.Fatalf("got the reason %q, want %q", got, want)
+	}
+}
+
+func TestPutNamesAnOutdatedRun(t *testing.T) {
+	const remedy = ": to keep its period, "
+	unserved := func(*member) {}
+	waiting := func(m *member) { m.session("q") }
+	running := func(m *member) { m.leaseNext(m.session("q")) }
+	failed := func(m *member) { m.failWith(m.leaseNext(m.session("q")), "boom") }
+	newPayload := func(t *pb.NewTask) { t.Payload = []byte("new secret") }
+	for _, tt := range []struct {
+		name   string
+		state  func(*member)
+		change func(*pb.NewTask)
+		want   string
+	}{
+		{"payload", failed, newPayload, "in its payload" + remedy + "run 'rowlock task retry ID --payload JSON'"},
+		{"queue", unserved, func(t *pb.NewTask) { t.Queue = "new" }, "in its queue" + remedy + "run 'rowlock task retry ID --queue new'"},
+		{"kind", failed, func(t *pb.NewTask) { t.Kind = "new" }, "'rowlock task cancel ID' and 'rowlock schedule backfill s --from TICK --to TICK'"},
+		{"another option", failed, func(t *pb.NewTask) { t.Labels = map[string]string{"release": "2"} }, ""},
+		{"a run that waits for its turn", waiting, newPayload, ""},
+		{"a first attempt", running, newPayload, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			simulateMember(t, func(_ *testing.T, m *member) {
+				template := &pb.NewTask{Queue: "q", Payload: []byte("secret {{nominal_time}} {{nominal_date}}")}
+				put := &pb.PutScheduleRequest{Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: template}
+				m.warnsOfPut(put, "")
+				m.until("a tick", func() bool { return m.health("s").GetLastRun() != nil })
+				m.enqueue(&pb.NewTask{Queue: "q", Kind: "unrelated"})
+				tt.state(m)
+				tt.change(template)
+				run := m.health("s").GetLastRun()
+				values := strings.NewReplacer("ID", run.GetTaskId(), "TICK", run.GetNominalAt().AsTime().Format(time.RFC3339))
+				m.warnsOfPut(put, values.Replace(tt.want))
+			})
+		})
+	}
+}
+
+func TestPutNamesAnOutdatedTaskOfAWorkflowOrBatch(t *testing.T) {
+	for _, group := range []string{"workflow", "batch"} {
+		t.Run(group, func(t *testing.T) {
+			simulateMember(t, func(_ *testing.T, m *member) {
+				failing := &pb.NewTask{Queue: "q", Payload: []byte("a")}
+				other := &pb.NewTask{Queue: "q", Payload: []byte("b")}
+				of := func(tasks ...*pb.NewTask) *pb.PutScheduleRequest {
+					if group == "batch" {
+						return &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
+					}
+					failing.Ref = "failing"
+					other.Ref = "other"
+					return &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Workflow: &pb.ScheduledWorkflow{Tasks: tasks}}
+				}
+				m.warnsOfPut(of(failing, other), "")
+				m.trigger("s")
+				lease := m.leaseNext(m.session("q"))
+				m.failWith(lease, "boom")
+				other.Payload = []byte("changed")
+				m.warnsOfPut(of(other, failing), "")
+				failing.Payload = []byte("corrected")
+				m.warnsOfPut(of(failing, other), "rowlock task retry "+lease.GetId()+" --payload")
+				m.warnsOfPut(of(other), "let a worker finish it as it is, or run 'rowlock "+group+" cancel ") // a trigger cannot be backfilled
+			})
+		})
+	}
+}
+
+func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		pause := func() *pb.PauseScheduleResponse {
+			resp, err := m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "s"})
+			m.check(err)
+			return resp
+		}
+		put := daily("s")
+		m.warnsOfPut(put, "")
+		m.trigger("s")
+		session := m.session("reports")
+		lease := m.leaseNext(session)
+		m.enqueue(&pb.NewTask{Queue: "reports"})
+		m.failWith(m.leaseNext(session), "unrelated")
+		if got := pause(); got.Warning != nil {
+			t.Errorf("during the first attempt: got %v, want no warning", got)
+		}
+		m.failWith(lease, "boom")
+		want := "keeps retrying during the pause: to end it, run 'rowlock task cancel " + lease.GetId()
+		if got := pause().GetWarning(); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		m.must(m.schedules().ResumeSchedule(m.ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
+		m.warnsOfPut(put, "")
+		put.Paused = true
+		m.warnsOfPut(put, want)
+	})
+}
+
+func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		for i := range 101 { // more than a page
+			m.putManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
+		}
+		batch := &pb.ScheduledBatch{Tasks: some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
+		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{Name: "z", Spec: onceADay(), Batch: batch}))
+		for queue, want := range map[string]string{"many": "s009 and 91 more)", "callback": "1 schedule (z)", "unused": ""} {
+			m.delete(m.enqueue(&pb.NewTask{Queue: queue})[0])
+			resp, err := m.queues.DeleteQueue(m.ctx(), &pb.DeleteQueueRequest{Name: queue})
+			m.check(err)
+			if !strings.Contains(resp.GetWarning(), want) || (resp.Warning == nil) != (want == "") {
+				t.Errorf("%s: got %v, want %q", queue, resp, want)
+			}
+		}
+	})
+}
