@@ -31,6 +31,9 @@ func registerCompletions(p *cli.Program, root *cobra.Command) {
 	register = func(cmd *cobra.Command) {
 		if usage := strings.Fields(cmd.Use)[1:]; cmd.Runnable() && !cmd.HasSubCommands() && cmd.ValidArgsFunction == nil {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+				if cmd.Parent().Name() == "schedule" && slices.Equal(usage, []string{"NAME…"}) {
+					return completeFromServer(p, cmd, scheduleNames, typed)
+				}
 				if len(args) >= len(usage) {
 					return nil, cobra.ShellCompDirectiveNoFileComp
 				}

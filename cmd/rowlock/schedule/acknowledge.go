@@ -17,6 +17,7 @@ func acknowledgeCommand(p *cli.Program) *cobra.Command {
 		Aliases: []string{"ack"},
 		Short:   "Stop the alerts of an unhealthy schedule until its next problem",
 		Example: "  rowlock schedule acknowledge payroll --reason 'paid by hand'\n  rowlock schedule acknowledge payroll --seen 10m",
+		Args:    cli.Args(1, 1),
 	}
 	confirm := p.YesFlag(cmd)
 	seen := cmd.Flags().String("seen", "", "when you looked at the schedule, as a time or a duration ago; fail if it has had a problem since")

@@ -1,7 +1,9 @@
 package schedule
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +34,7 @@ func applyCommand(p *cli.Program) *cobra.Command {
 		Short: "Create or update schedules from a file",
 		Long: `Create or update schedules from a file.
 
-The file is a JSON array in the format of 'rowlock schedule export', or a response of the HTTP API. All
+The file is JSON or YAML: a list in the format of 'rowlock schedule export', or a response of the HTTP API. All
 schedules are validated before any is stored. Unchanged schedules are left alone, so the command is idempotent.
 Paused schedules stay paused. A schedule whose ticks are all in the past is skipped with a warning, if the
 cluster lacks it. Repeat -f to apply several files as one.
@@ -40,7 +42,7 @@ cluster lacks it. Repeat -f to apply several files as one.
 --prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
 unless you pass --allow-empty. If others also keep schedules in the cluster, add --prefix with a name prefix
 that only this file uses: --prune then deletes only schedules that have it.`,
-		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.json --prune --prefix shop- --yes",
+		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.yaml --prune --prefix shop- --yes",
 	}
 	a := newApplier(p, cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -242,6 +244,7 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 			return result, err
 		}
 	}
+	keepSpacing(e, stored)
 	e.DryRun, e.SkipIfEnded = true, true
 	checked, err := c.ScheduleAPI.PutSchedule(ctx, e.PutScheduleRequest)
 	if err != nil {
@@ -279,6 +282,26 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 		to[i].Payload = from[i].GetPayload()
 	}
 	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
+}
+
+// keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its JSON, as after an export. The servers
+// compare bytes, and would take the unfinished runs for outdated.
+func keepSpacing(e entry, stored *rowlockv1.Schedule) {
+	to, from := templates(e), templates(stored)
+	for i := range min(len(to), len(from)) {
+		if compact(to[i].GetPayload()) == compact(from[i].GetPayload()) {
+			to[i].Payload = from[i].GetPayload()
+		}
+	}
+}
+
+// compact returns a payload without the spacing of its JSON, or unchanged if it is not JSON.
+func compact(payload []byte) string {
+	var b bytes.Buffer
+	if err := json.Compact(&b, payload); err != nil {
+		return string(payload)
+	}
+	return b.String()
 }
 
 // missing returns the stored schedules that have the prefix and are not in entries.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -57,7 +58,8 @@ func readText(p *cli.Program, path string) ([]byte, error) {
 	return input.Text(text)
 }
 
-// readFile reads the schedules of a file: an array, or objects one after another. An object is a schedule or a response of the API.
+// readFile reads the schedules of a JSON or YAML file: an array, or objects one after another. An object is a schedule or a response of
+// the API.
 func readFile(p *cli.Program, path string) (entries []entry, err error) {
 	text, err := readText(p, path)
 	if err != nil {
@@ -70,8 +72,39 @@ func parseFile(path string, text []byte) (entries []entry, err error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return nil, errors.New("the file is empty")
 	}
+	values := yamlValues
+	if jsonStart.Match(text) {
+		values = jsonValues
+	}
+	entries, err = collect(text, values)
+	if err == nil {
+		return entries, nil
+	}
+	if format := cronfile.Detect(text); format != "" && !scheduleKey.Match(text) {
+		return nil, fmt.Errorf("this looks like a %s: convert it with 'rowlock schedule import %s > schedules.json'", format, path)
+	}
+	return nil, err
+}
+
+var (
+	// jsonStart matches a text that starts with a bracket or brace. Such a file is never read as YAML, which would accept mistakes in
+	// JSON, such as None, as strings.
+	jsonStart = regexp.MustCompile(`^\s*[\[{]`)
+	// scheduleKey matches a key of a schedule in YAML, whose lines of cron expressions can resemble a crontab.
+	scheduleKey = regexp.MustCompile(`(?m)^ +expression:`)
+)
+
+// visitor receives a value of a file as JSON, and the line on which it starts.
+type visitor = func(line int, value []byte) error
+
+func jsonValues(text []byte, visit visitor) error {
+	return taskfile.Values(bytes.NewReader(text), maxFile, visit)
+}
+
+// collect reads the schedules in the values of a file, and refuses duplicate names.
+func collect(text []byte, values func([]byte, visitor) error) (entries []entry, err error) {
 	lines := map[string]int{}
-	err = taskfile.Values(bytes.NewReader(text), maxFile, func(line int, value []byte) error {
+	err = values(text, func(line int, value []byte) error {
 		found, err := readValue(value)
 		if err != nil {
 			return err
@@ -85,16 +118,7 @@ func parseFile(path string, text []byte) (entries []entry, err error) {
 		entries = append(entries, found...)
 		return nil
 	})
-	if err == nil {
-		return entries, nil
-	}
-	if format := cronfile.Detect(text); format != "" {
-		return nil, fmt.Errorf("this looks like a %s: convert it with 'rowlock schedule import %s > schedules.json'", format, path)
-	}
-	if first := bytes.TrimSpace(text)[0]; first != '{' && first != '[' {
-		return nil, fmt.Errorf("not a JSON array of schedules in the format of 'rowlock schedule export': %w", err)
-	}
-	return nil, err
+	return entries, err
 }
 
 // members splits a JSON object, and refuses duplicate names.

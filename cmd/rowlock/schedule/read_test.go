@@ -18,7 +18,7 @@ func read(text string) ([]entry, error) {
 func TestMalformedFilesAreRefused(t *testing.T) {
 	const one = `{"name":"a","spec":{"expression":"@daily"},"task":{"queue":"q"}}`
 	for text, want := range map[string]string{
-		"": "empty", "\ufeff \r\n": "empty", "null": "want a JSON object", "[null]": "want a JSON object", "{}": "name is required",
+		"": "empty", "\ufeff \r\n": "empty", "null": "want a schedule", "[null]": "want a JSON object", "{}": "name is required",
 		`{"schedules":null}`: "want a list", `{"code":14,"message":"no leader"}`: "unknown field", "[" + one + ",": "truncated",
 		"[" + one + "][]":           "after the array",
 		"[" + one + "," + one + "]": "duplicate",

@@ -36,26 +36,6 @@ func printSchedule(p *cli.Program, out *cli.Output, s *rowlockv1.Schedule) error
 	return out.Print(schedule, func(table *render.Table) { schedule.Table(table, p.Now()) })
 }
 
-// scheduleChange completes a command that changes a schedule and prints it.
-func scheduleChange(p *cli.Program, cmd *cobra.Command, change func(ctx context.Context, c *cli.Connection, name string) error) *cobra.Command {
-	cmd.Args = cli.Args(1, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
-	connect.PayloadKeys(cmd.Flags())
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := change(ctx, c, args[0]); err != nil {
-				return err
-			}
-			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return printSchedule(p, out, resp.GetSchedule())
-		})
-	}
-	return cmd
-}
-
 func getCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "get NAME",
@@ -161,28 +141,6 @@ func fillTickResult(ctx context.Context, c *cli.Connection, t *render.Tick, stal
 		return nil
 	}
 	return err
-}
-
-func pauseCommand(p *cli.Program) *cobra.Command {
-	return scheduleChange(p, &cobra.Command{
-		Use:     "pause NAME",
-		Short:   "Pause a schedule; ticks during the pause are ignored",
-		Example: "  rowlock schedule pause nightly --reason 'the warehouse is being migrated'",
-	}, func(ctx context.Context, c *cli.Connection, name string) error {
-		_, err := c.ScheduleAPI.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, RequestId: cli.NewRequestID()})
-		return err
-	})
-}
-
-func resumeCommand(p *cli.Program) *cobra.Command {
-	return scheduleChange(p, &cobra.Command{
-		Use:     "resume NAME",
-		Short:   "Resume a schedule from its next tick",
-		Example: "  rowlock schedule resume nightly",
-	}, func(ctx context.Context, c *cli.Connection, name string) error {
-		_, err := c.ScheduleAPI.ResumeSchedule(ctx, &rowlockv1.ResumeScheduleRequest{Name: name, RequestId: cli.NewRequestID()})
-		return err
-	})
 }
 
 // triggered is the output of 'rowlock schedule trigger'.
