@@ -213,6 +213,19 @@ func TestReplaceRun(t *testing.T) {
 	s.quiet(t)
 }
 
+// confirmRetry retries the one task of a dialog, and waits for the page of the operation.
+func (b *browser) confirmRetry(t *testing.T) {
+	t.Helper()
+	b.confirm(t, "Retry 1 task")
+	b.until(t, "the operation", `location.hash.startsWith("#/operations/")`)
+}
+
+// awaitAPI is expectAPI for the result of work in the background.
+func (b *browser) awaitAPI(t *testing.T, path, expression, want string) {
+	t.Helper()
+	eventually.Within(t, waitTimeout, expression+" is "+want, func() bool { return b.api(t, path, expression) == want })
+}
+
 // TestRetryFailedRun checks that a failed run can be retried beside the failure, and from the history after a trigger has hidden it.
 func TestRetryFailedRun(t *testing.T) {
 	t.Parallel()
@@ -239,14 +252,14 @@ func TestRetryFailedRun(t *testing.T) {
 	fixed.Store(true)
 	runs := func(name, want string) {
 		t.Helper()
-		s.expectAPI(t, "schedules/"+name, `r.schedule.health.recent_runs.map((run) => run.outcome)`, want)
+		s.awaitAPI(t, "schedules/"+name, `r.schedule.health.recent_runs.map((run) => run.outcome)`, want)
 	}
 	for name, page := range map[string]string{"close": "#/", "workflow": "#/schedules"} {
 		s.visit(t, page)
 		s.see(t, "Retry the failed run")
 		s.uncut(t, "retry-"+name)
 		s.click(t, "Retry the failed run: "+name)
-		s.confirm(t, "Retry 1 task")
+		s.confirmRetry(t)
 		runs(name, "succeeded")
 	}
 
@@ -257,8 +270,69 @@ func TestRetryFailedRun(t *testing.T) {
 	runs("hidden", "succeeded,failed")
 	s.visit(t, "#/schedules/hidden")
 	s.until(t, "Retry in the history", `((b) => b && (b.click(), true))(document.querySelector("tbody button[aria-label^=Retry]"))`)
-	s.confirm(t, "Retry 1 task")
+	s.confirmRetry(t)
 	runs("hidden", "succeeded,succeeded")
+	s.quiet(t)
+}
+
+// TestRetryStartsOnlyTheOldestRun has more failed runs than the health lists.
+func TestRetryStartsOnlyTheOldestRun(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	stop := startWorker(t, s.client, worker.Config{Queues: map[string]int{"books": 1}}, handlers{
+		worker.AnyKind: func(context.Context, *worker.RawTask) error { return errors.New("the ledger is locked") },
+	})
+	address := s.url + "v1/schedules/close"
+	definition := `{"spec": {"expression": "` + nightly(0) + `"}, "task": {"queue": "books", "max_attempts": 1}`
+	call(t, "PUT", address, "", definition+`, "overlap": "allow"}`, "")
+	call(t, "POST", s.url+"v1/tasks", "", `{"tasks": [{"queue": "books", "max_attempts": 1}]}`, "")
+	for range 23 {
+		call(t, "POST", address+":trigger", "", `{}`, "")
+	}
+	s.visit(t, "#/schedules/close")
+	s.awaitAPI(t, "queues/books", `r.queue.dead_letter`, "24")
+	s.see(t, "Retry 20 failed runs")
+	stop()
+	call(t, "PUT", address, "", definition+`}`, "")
+	s.click(t, "Retry the oldest failed run")
+	s.see(t, "22 later failed runs will remain")
+	s.confirmRetry(t)
+	s.awaitAPI(t, "tasks?queue=books", `r.tasks.flatMap((task, i) => task.state === "pending" ? [i] : [])`, "1")
+	s.visit(t, "#/schedules/close")
+	s.click(t, "Retry the oldest failed run")
+	s.see(t, "It is already being retried")
+	s.quiet(t)
+}
+
+func TestRepairRunInItsBackoff(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	stop := startWorker(t, s.client, worker.Config{Queues: map[string]int{"books": 1}}, handlers{
+		worker.AnyKind: func(context.Context, *worker.RawTask) error {
+			return worker.RetryAfter(errors.New("the ledger is locked"), time.Hour)
+		},
+	})
+	address := s.url + "v1/schedules/close"
+	call(t, "PUT", address, "", `{"spec": {"expression": "`+nightly(0)+`"}, "task": {"queue": "books"}}`, "")
+	call(t, "POST", address+":trigger", "", `{}`, "")
+	s.visit(t, "#/schedules/close")
+	s.until(t, "Retry in the history", `document.querySelector("tbody button[aria-label^=Retry]")`)
+	stop()
+	warned := func(text string) {
+		t.Helper()
+		s.until(t, text, `document.querySelector(".notes").innerText.includes(`+quote(text)+`)`)
+	}
+	s.click(t, "Pause")
+	s.confirm(t, "Pause")
+	warned("keeps retrying during the pause")
+	call(t, "PUT", address, "", `{"spec": {"expression": "`+nightly(0)+`"}, "task": {"queue": "ledger"}}`, "")
+	s.see(t, "differs from the schedule in its queue")
+	s.click(t, "Edit")
+	s.confirm(t, "Save")
+	warned("differs from the schedule in its queue")
+	s.click(t, "Retry the failed run")
+	s.confirmRetry(t)
+	s.awaitAPI(t, "queues/books", `r.queue.pending`, "1")
 	s.quiet(t)
 }
 

@@ -22,6 +22,7 @@ import { Button, Empty, Fact, Facts, Page, Panel, Pending } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
 import { SearchField } from "../ui/listing";
+import { note } from "../ui/notes";
 import { Unavailable } from "../ui/unavailable";
 import { WhatFails } from "./dead-letters";
 
@@ -159,7 +160,8 @@ function One({ name, route }: { name: string; route: Route }) {
       action: "Delete the queue",
       danger: true,
       run: async (request_id) => {
-        await del("queues/{name}", { name, request_id });
+        const { warning } = await del("queues/{name}", { name, request_id });
+        if (warning) note(`Warning: ${warning}.`, true);
         go(href("queues"));
       },
       done: `Deleted ${q.name}`,

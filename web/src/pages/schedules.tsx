@@ -285,7 +285,7 @@ function One({ name }: { name: string }) {
       }
     >
       <p class="lead">{describe(s)}</p>
-      {s.health?.verdict !== "ok" && (
+      {(s.health?.verdict !== "ok" || s.health.task_id) && (
         <Finding bad={s.health?.unhealthy}>
           <Explanation text={s.health?.reason ?? notReported} zone={zoneOf(s)} />
         </Finding>

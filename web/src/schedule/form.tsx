@@ -9,6 +9,7 @@ import type { Schedule } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { nameInput } from "../ui/draft";
 import { Field } from "../ui/field";
+import { note } from "../ui/notes";
 import { applyChanges, blank, type ScheduleFields, toFields } from "./draft";
 import { nameConflict, SchedulePreview, usePreview } from "./preview";
 
@@ -48,7 +49,8 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
     const refused = of ? "" : await nameConflict(name);
     if (refused) throw new Error(refused);
     const now = of ? (await get("schedules/{name}", { name })).schedule : blank; // it may have changed since the form opened
-    await put("schedules/{name}", { name, schedule: applyChanges(now, first, form), request_id: request });
+    const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, first, form), request_id: request });
+    for (const warning of warnings) note(`Warning: ${warning}.`, true);
     if (!of) go(href(["schedules", name]));
   };
   const bind = (key: keyof ScheduleFields) => ({

@@ -109,6 +109,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
   const outcome = id ? outcomes[id] : undefined;
   // The health has only the recent runs, but it also has those that are unfinished or no longer kept.
   const run = id ? s.health?.recent_runs.find((r) => targetOf(r)?.[1] === id) : undefined;
+  const failed = outcome?.state === "dead_letter" || outcome?.state === "failed" || run?.outcome === "retrying";
   const seconds = run?.duration_seconds || outcome?.seconds;
   return (
     <tr>
@@ -126,7 +127,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
       <td>{outcome && <State of={outcome.state} />}</td>
       <td class="n">{seconds !== undefined && <span data-is="Duration">{duration(seconds)}</span>}</td>
       <td>
-        {fired && link} {(outcome?.state === "dead_letter" || outcome?.state === "failed") && <RetryButton of={s} run={t} small />}
+        {fired && link} {failed && <RetryButton of={s} run={t} small />}
         {t.nominal_at && t.origin === "tick" && (t.outcome === "missed" || t.outcome === "skipped") && (
           <Button
             needs="BackfillSchedule"

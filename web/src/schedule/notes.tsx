@@ -9,6 +9,7 @@ import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
+import { note } from "../ui/notes";
 import { zoneOf } from "./zone";
 
 interface Props {
@@ -28,8 +29,11 @@ function Reason({ value, set }: { value: string; set: (text: string) => void }) 
 
 function PauseForm({ name, close }: { name: string; close: () => void }) {
   const [reason, setReason] = useState("");
-  // A server of an earlier version refuses the field, even if it is empty.
-  const run = (request_id: string) => post("schedules/{name}:pause", { name, request_id, reason: reason.trim() || undefined });
+  const run = async (request_id: string) => {
+    // A server of an earlier version refuses the reason, even if it is empty.
+    const { warning } = await post("schedules/{name}:pause", { name, request_id, reason: reason.trim() || undefined });
+    if (warning) note(`Warning: ${warning}.`, true);
+  };
   return (
     <Form title={`Pause ${name}`} action="Pause" close={close} run={run} done={`Paused ${name}`}>
       <Reason value={reason} set={setReason} />

@@ -2,20 +2,50 @@
 
 import { RotateCcw } from "lucide";
 import { isScoped } from "../access";
+import { get } from "../api";
 import { plural, quote } from "../format";
+import { Explanation } from "../health/verdict";
 import { operate } from "../operate";
-import type { Schedule, ScheduleRun } from "../schema";
+import type { Schedule, ScheduleRun, Task } from "../schema";
 import { dayTime } from "../time";
-import { Button } from "../ui/basics";
+import { ActionButton } from "../ui/action";
+import { note } from "../ui/notes";
 import { zoneOf } from "./zone";
 
 type Run = Pick<ScheduleRun, "nominal_at" | "task_id" | "workflow_id" | "batch_id">;
 
-/** The runs that have failed since the last one that succeeded. */
+/** IDs have a fixed length, so they compare as text in the order of their creation. */
+const idOf = (run?: Run) => run?.workflow_id || run?.batch_id || run?.task_id || "";
+
+const runOf = (task: Task): Run => ({ ...task, task_id: task.id });
+
+/** The recent runs that are retrying, or have failed since the last one that succeeded, newest first. */
 function failedRuns(s: Schedule): Run[] {
-  const runs = s.health?.recent_runs ?? [];
-  const success = runs.findIndex((r) => r.outcome === "succeeded");
-  return (success < 0 ? runs : runs.slice(0, success)).filter((r) => r.outcome === "failed");
+  const success = idOf(s.health?.last_success);
+  return (s.health?.recent_runs ?? []).filter((r) => r.outcome === "retrying" || (r.outcome === "failed" && idOf(r) > success));
+}
+
+/** Bounds the wait for the dialog to about five pages of tasks. */
+const maxTasks = 5000;
+
+/**
+ * Returns the live tasks of the failed runs, oldest first. The health is not enough: it has only the last 20 runs, and keeps those whose
+ * dead letters were deleted.
+ */
+async function readFailedTasks(s: Schedule): Promise<{ tasks: Task[]; complete: boolean }> {
+  const failed = failedRuns(s).map(idOf);
+  const [oldestRecent = ""] = (s.health?.recent_runs ?? []).map(idOf).filter(Boolean).sort();
+  const [from = ""] = [idOf(s.health?.last_success), ...failed].sort();
+  const failedEarlier = (t: Task) => t.id < oldestRecent && (t.state === "dead_letter" || t.errors.length > 0);
+  const where = `schedule == ${quote(s.name)} && id >= ${quote(from)}`;
+  const tasks: Task[] = [];
+  let cursor = "";
+  do {
+    const page = await get("tasks", { where, cursor, limit: 1000, omit_payload: true });
+    tasks.push(...page.tasks.filter((t) => failed.includes(idOf(runOf(t))) || failedEarlier(t)));
+    cursor = page.next_cursor;
+  } while (cursor && tasks.length < maxTasks);
+  return { tasks, complete: !cursor };
 }
 
 function tasksOf(run: Run) {
@@ -23,32 +53,73 @@ function tasksOf(run: Run) {
   return run.batch_id ? `batch_id == ${quote(run.batch_id)}` : `id == ${quote(run.task_id)}`;
 }
 
-/** It selects only dead letters, so it cannot repeat a run that has succeeded since the page was loaded. */
+/** An operation covers one queue or all, and a limited token may not start one for all. */
+function queueOf(tasks: ({ queue: string } | undefined)[]) {
+  const queues = new Set(tasks.map((t) => t?.queue));
+  const [queue = ""] = isScoped() && queues.size === 1 ? queues : [];
+  return queue;
+}
+
+const timeOf = (s: Schedule, run: Run) => (run.nominal_at ? dayTime(run.nominal_at, zoneOf(s)) : "");
+
+const describe = (runs: Run[]) => (runs.length === 1 ? "the failed run" : plural(runs.length, "failed run"));
+
+/** It selects only dead letters and tasks in a backoff, so it cannot repeat a run that has succeeded since the page was loaded. */
+function retry(s: Schedule, runs: Run[], queue: string, remark = "") {
+  operate({
+    action: "retry",
+    selection: { queue, where: runs.map(tasksOf).join(" || ") },
+    what: `${describe(runs)} of ${s.name}`,
+    about: (
+      <>
+        <p>
+          Scheduled for {runs.map((run) => timeOf(s, run)).join("; ")}. {remark}
+        </p>
+        {s.health?.task_id && (
+          <p class="wrap">
+            <Explanation text={s.health.reason} zone={zoneOf(s)} />
+          </p>
+        )}
+      </>
+    ),
+  });
+}
+
+/** The overlap policy does not apply to retries, so this starts one run. It stays the oldest until its retry has succeeded. */
+async function retryOldest(s: Schedule) {
+  const { tasks, complete } = await readFailedTasks(s);
+  const runs = tasks.map(runOf);
+  const [oldest] = runs;
+  if (!oldest) return note(`No failed run of ${s.name} has a task left to retry.`, true);
+  const own = tasks.filter((t) => idOf(runOf(t)) === idOf(oldest));
+  const others = new Set(runs.map(idOf)).size - 1;
+  const remarks = [];
+  if (own.every((t) => t.state === "pending" || t.state === "running")) remarks.push("It is already being retried.");
+  if (others > 0) {
+    remarks.push(
+      `${complete ? "" : "At least "}${plural(others, "later failed run")} will remain: retry the next when this one has ended.`,
+    );
+  }
+  if (own.some((t) => t.state === "dead_letter")) remarks.push("New ticks do not wait for a retried dead letter.");
+  retry(s, [oldest], queueOf(own), remarks.join(" "));
+}
+
 export function RetryButton({ of: s, run, small = false }: { of: Schedule; run?: Run; small?: boolean }) {
   const runs = run ? [run] : failedRuns(s);
   if (runs.length === 0) return null;
-  // An operation covers one queue or all, and a limited token may not start one for all.
-  const queues = new Set(((s.workflow ?? s.batch)?.tasks ?? [s.task]).map((t) => t?.queue));
-  const [queue = ""] = isScoped() && queues.size === 1 ? queues : [];
-  const what = runs.length === 1 ? "the failed run" : plural(runs.length, "failed run");
-  const times = runs.flatMap((r) => (r.nominal_at ? [dayTime(r.nominal_at, zoneOf(s))] : []));
-  const retry = () =>
-    operate({
-      action: "retry",
-      selection: { queue, states: ["dead_letter"], where: runs.map(tasksOf).join(" || ") },
-      what: `${what} of ${s.name}`,
-      about: <p>Scheduled for {times.join("; ")}.</p>,
-    });
+  const queue = queueOf((s.workflow ?? s.batch)?.tasks ?? [s.task]);
+  const oldestOnly = !run && s.overlap !== "allow";
+  const what = oldestOnly && runs.length > 1 ? "the oldest failed run" : describe(runs);
   return (
-    <Button
+    <ActionButton
       needs="StartOperation"
       queue={queue || "*"}
       small={small}
       icon={RotateCcw}
-      aria-label={small ? `Retry ${what}: ${run ? times[0] : s.name}` : undefined}
-      onClick={retry}
+      aria-label={small ? `Retry ${what}: ${run ? timeOf(s, run) : s.name}` : undefined}
+      run={async () => (oldestOnly ? retryOldest(s) : retry(s, runs, queue))}
     >
       {run ? "Retry" : `Retry ${what}`}
-    </Button>
+    </ActionButton>
   );
 }

@@ -80,6 +80,10 @@ function ReplaceForm({ of: s, trigger, close }: { of: Schedule; trigger: (reques
         This schedule does not start a run while another is unfinished. This cancels {plural(s.live_tasks, "run")} and starts{" "}
         {s.queued_at ? "the tick that is held back" : "a new one"}. A worker is told to stop, but may take a moment to do so.
       </p>
+      <p>
+        The period of a cancelled run stays undone. To keep it, retry{" "}
+        <Explanation text={s.live_task_ids[0] ? `task ${s.live_task_ids[0]}` : "the run"} /> instead.
+      </p>
     </Form>
   );
 }
