@@ -52,3 +52,9 @@ func (l *lease) WarnOfOlderReceive(mailbox, older, newer string) {
 func (l *lease) WarnOfMissedSteps(names []string, total int) {
 	l.task.Logger().Warn("recorded steps were not reached; if a deploy renamed them, their work can be repeated", "steps", names, "total", total)
 }
+
+// WarnOfCaughtSnooze implements journal.Warner.
+func (l *lease) WarnOfCaughtSnooze(step string) {
+	l.task.Logger().Warn("the handler caught a snooze of a step and then suspended; a replay runs that step again, "+
+		"so return the snooze, or use RetryAfter in the step instead", "step", step)
+}

@@ -140,6 +140,29 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         self.addCleanup(client.close)
         return client
 
+    def test_a_delayed_suspension_notices_signals_in_their_order(self):
+        @task
+        async def approved(names: list[str]):
+            ticker = asyncio.create_task(asyncio.sleep(10 * LONGEST))
+            handles, seen = [await steps.asignal("late"), await steps.asignal("early", "1h")], []
+
+            async def note(handle):
+                seen.append(await handle.aresult())
+
+            for name in names:
+                await asyncio.to_thread(self.client.signal, current_task().id, name, name)
+            try:
+                await asyncio.gather(*map(note, handles))
+            finally:
+                ticker.cancel()
+            return seen
+
+        with mock.patch("rowlock._steps.waiting.LONGEST_POLL", 0.02):
+            with mock.patch("rowlock._steps.waiting.LINGER", 10 * LONGEST):
+                self.assertEqual(self.result(self.begin(approved, ["early", "late"])), ["early", "late"])
+            with mock.patch("rowlock._steps.waiting.LINGER", 0.3):  # polls do not restart it
+                self.until(self.begin(approved, []), "waiting_for_signal")
+
     def test_an_operator_supplies_the_result_of_a_failing_step(self):
         def pay() -> datetime:
             raise ConnectionError

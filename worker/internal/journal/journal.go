@@ -44,6 +44,8 @@ type Warner interface {
 	WarnOfOlderReceive(mailbox, older, newer string)
 	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total recorded steps. It gets the first names.
 	WarnOfMissedSteps(names []string, total int)
+	// WarnOfCaughtSnooze is called when an attempt suspends although a step has returned a snooze, so that a replay runs the step again.
+	WarnOfCaughtSnooze(step string)
 }
 
 // Attempt is what a Journal needs from the attempt that it belongs to.
@@ -106,6 +108,7 @@ type Journal struct {
 	working    bool               // the attempt has started something new
 	horizon    uint32             // the highest number of a stored checkpoint that the handler has read
 	missed     []string           // see Missed
+	snoozed    []string           // the steps whose last calls returned a snooze, which is not recorded
 	open       []*failure         // the delivered failures that do not stand yet
 	standing   []*failure
 
@@ -147,6 +150,8 @@ type scope struct {
 	forked  bool    // one of the waits is not from the owner
 	resumed bool    // the branch has passed a wait
 	worked  bool    // the branch has started new work
+
+	polled time.Time // see pollSignals
 }
 
 type scopeKey struct{}

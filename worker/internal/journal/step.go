@@ -53,6 +53,7 @@ func Step(ctx context.Context, name string, o Options, fn Func) ([]byte, error) 
 	}
 	c := &stepCall{scope: s, Options: o, ctx: ctx, slot: slot}
 	j.supersede(slot)
+	j.setSnoozed(name, false)
 	if err := c.replayFailure(); err != nil {
 		return nil, err
 	}
@@ -193,6 +194,7 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	run := newRun(err, begin)
 	run.detail.Cancelled, run.detail.Calls = cancelled, c.slot.failures+1
 	if run.snoozed {
+		j.setSnoozed(c.slot.name, true)
 		if err := j.confirmBefore(begin); err != nil {
 			return err
 		}

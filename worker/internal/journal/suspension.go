@@ -217,6 +217,9 @@ func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 			}
 			j.postpone(w)
 		}
+		if !busy && time.Since(idleSince) >= maxPoll && s.pollSignals(w) {
+			return true
+		}
 		select {
 		case <-changes:
 		case <-ctx.Done():

@@ -201,6 +201,7 @@ func (j *Journal) Finish(err error) {
 		at := atCompletion
 		if v.Ending == Suspended {
 			at = atSuspension
+			j.reportCaughtSnooze(err)
 		}
 		err := j.saveHeld(at) // an error becomes the verdict
 		j.keepOutcome(func() { _ = j.settle(nil, key{}) })

@@ -21,9 +21,7 @@ from rowlock._steps.execution import Step
 from rowlock._steps.journal import Journal
 from rowlock._steps.replay import NEVER, gap, stamp
 from rowlock._steps.timeouts import Abandoned
-from rowlock._steps.waiting import REFRESH_INTERVAL, rewrite
-
-LONGEST_POLL = 1.0  # seconds for which a race does not ask the servers about its other handles while its steps run
+from rowlock._steps.waiting import LONGEST_POLL, REFRESH_INTERVAL, rewrite
 
 
 class Candidate:

@@ -80,8 +80,6 @@ class Journal(JournalState):
         self.replay, self.limits = Replay(self, self.order, {}), Limits(self)
         self.waits: Waits = Waits(self, self.order, self.failures)
         self.cancel_requested = bool(lease.get("cancel_requested"))
-        self.cancelled = False
-        """A graceful cancellation was raised in the handler."""
         self.pause: float = lease.get("pause_seconds") or 0.0
         """The snooze that the server demands in place of the next step."""
         self.recorded: Message | None = None

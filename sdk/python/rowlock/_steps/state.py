@@ -43,6 +43,8 @@ class JournalState(ABC):
         """The open `shield` blocks, which delay that cancellation."""
         self.active = 0
         """The number of operations, without those that wait for entries."""
+        self.cancelled = False
+        """A graceful cancellation was raised in the handler."""
         self.changes = 0
         """How often `active` has changed."""
         self.idle, self.progressed = Event(), Event()

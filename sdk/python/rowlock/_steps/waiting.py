@@ -1,4 +1,4 @@
-"""Suspends a task once all branches of its handler wait or have ended. Until then, it ends the waits whose deadlines pass."""
+"""Suspends a task once all branches of its handler wait or have ended. Until then, it ends waits at deadlines and signals."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import itertools
 import time
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from rowlock import errors
 from rowlock._control import is_last_attempt
@@ -19,6 +19,7 @@ from rowlock._steps.replay import NEVER, POLL, Order, gap, stamp
 from rowlock._steps.state import JournalState
 
 LINGER = 5.0  # seconds without an operation after which a branch that is still running counts as background activity
+LONGEST_POLL = 1.0  # seconds after which a race, or a delayed suspension, asks the servers again whether a signal has arrived
 REFRESH_INTERVAL = 0.1  # seconds between requests for an entry that is pending after its deadline
 
 
@@ -33,6 +34,7 @@ class _Wait(Event):
         self.watched = [e for e in (*entries, *candidates) if e["state"] == "pending"]
         self.deadline = (min if first else max)((stamp(e, "deadline") or NEVER for e in self.watched), default=NEVER)
         self.due = False
+        self.polling = False  # see `Waits._start_poll`
         self.withdrawn = entries[0]["state"] == "cancelled"
         self.in_shield = False  # a `shield` block has been open since the wait began
 
@@ -48,12 +50,13 @@ class Waits:
         self._expected: set[object] = set()  # the asyncio tasks and threads that are writing the entry of a wait
         self._sequence = itertools.count()
         self._refresh_at = self._patient_until = 0.0
+        self._poll_at = 0.0
         self._changes, self._quiet = -1, False
 
     def wait(
         self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = (), timed: bool = True
     ) -> Operation[None]:
-        """Raise `Suspended` once no branch can make progress. A `timed` wait returns if a deadline ends an entry before that.
+        """Raise `Suspended` once no branch can make progress. Return if a signal, or a `timed` deadline, ends the wait first.
 
         A wait for a withdrawn receive returns instead, because the handler has not cancelled the receive again.
         """
@@ -70,10 +73,11 @@ class Waits:
                         journal.check_open()
                         journal.check()
                         woken = me.future()
-                        pause = None if me.due else Pause(woken, self._decide()) if next(iter(self.all)) is me else woken
+                        reads = me.due or me.polling
+                        pause = None if reads else Pause(woken, self._decide()) if next(iter(self.all)) is me else woken
                     if pause is not None:
                         yield pause
-                    elif me.withdrawn or (yield from self._read(me)):
+                    elif me.withdrawn or (yield from self._poll(me) if me.polling else self._read(me)):
                         return
         except BaseException:
             self._order.release()
@@ -161,6 +165,40 @@ class Waits:
             self._arm(wait)
         return False
 
+    # Signals
+
+    def _start_poll(self) -> None:
+        """Have the waits that a signal can end read their entries, while a branch outside steps delays the suspension.
+
+        A replay orders results by the servers' times, so a signal must not overtake an earlier result. Nothing is read if a wait
+        may have ended unseen: a child's entry cannot be refreshed, and only a replay delivers a cancellation to other branches.
+        """
+        if self._journal.cancelled or any(e["kind"] == "child" for wait in self.all for e in wait.entries):
+            return
+        for wait in self.all:
+            if not (wait.due or wait.withdrawn) and any(e["kind"] in ("signal", "race") for e in wait.entries):
+                wait.polling = True
+                self._order.expect(wait.caller)
+                wait.wake()
+
+    def _poll(self, wait: _Wait) -> Operation[bool]:
+        """Repeat the writes of a wait's entries, and report whether the wait is over."""
+        journal = self._journal
+        # A step's backoff would be written again after a cancellation has removed it.
+        writes = [rewrite(e) for e in wait.entries if journal.holds(e) and not e.get("backoff")]
+        new: list[Message] = []
+        with suppress(Exception):  # the suspension does not depend on a poll
+            new = yield from journal.write(writes)
+        ended = {e["number"] for e in new if e["state"] != "pending"}
+        with journal.lock:
+            journal.check_open()
+            if (any if wait.first else all)(e["number"] in ended for e in wait.entries):
+                return True
+            wait.polling = False
+            if not wait.due:
+                self._order.release()
+        return False
+
     # The suspension
 
     def _decide(self) -> float:
@@ -169,10 +207,14 @@ class Waits:
         if self._changes != journal.changes:
             self._changes, self._quiet = journal.changes, False
             self._patient_until = now + min(LINGER, journal.time_left() / 3)
+            self._poll_at = now + LONGEST_POLL
         if journal.active or (now < self._patient_until and journal.branches.running()):
             self._quiet = False
             if now >= self._refresh_at:
                 self.refresh(journal.store.now())
+            if not journal.active and now >= self._poll_at:
+                self._poll_at = now + LONGEST_POLL
+                self._start_poll()
             seconds = max(gap(journal.store.now(), self._timers[0][0]), self._refresh_at - now) if self._timers else LINGER
             return min(seconds, LINGER if journal.active else POLL)
         if not self._quiet:

@@ -7,10 +7,9 @@ import type { Flow } from "./flow.js";
 import { Postponed } from "./journal.js";
 import { parseTime } from "./order.js";
 import { entriesOf, retrySleep } from "./retries.js";
+import { POLL } from "./signal-poll.js";
 import type { Entry } from "./store.js";
 
-/** The maximum interval between polls of a race's other handles while its steps run, in milliseconds. */
-const POLL = 1_000;
 export const KEEP = "to wait for a loser of first, pass { keep: true }";
 
 /** The handle of a step that runs when `first`, `all` or `result` needs it. */

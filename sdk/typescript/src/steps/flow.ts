@@ -9,6 +9,7 @@ import { TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
 import { type HeldSave, Replay } from "./replay.js";
+import { type ParkedWait, SignalPoll } from "./signal-poll.js";
 import type { Entry, JournalStore } from "./store.js";
 import { Unwinding } from "./unwinding.js";
 
@@ -34,7 +35,7 @@ const BLIND_ERROR_PATIENCE = 5_000;
 const REFRESH_INTERVAL = 100;
 
 /**
- * Schedules the journal operations of one attempt. An operation that has to wait resolves only if its deadline passes first, so no catch
+ * Schedules the journal operations of one attempt. An operation that has to wait resolves only if it ends before the suspension, so no catch
  * or finally block can interfere. Once all branches of the handler have finished or are waiting, the attempt is suspended.
  */
 export class Flow {
@@ -56,6 +57,9 @@ export class Flow {
   readonly heldSaves = new Map<string, HeldSave>();
   /** The answers of `patched` that are being read or recorded, by name. */
   readonly patches = new Map<string, Promise<boolean>>();
+  /** The steps whose last calls threw a snooze, which is not recorded. */
+  readonly snoozedSteps = new Set<string>();
+  readonly #poll: SignalPoll;
   #interruption: Interruption | undefined;
   /** With the entries whose ends can end each wait. */
   readonly #waits = new Map<Suspension, Entry[]>();
@@ -87,6 +91,7 @@ export class Flow {
     store: JournalStore,
   ) {
     this.journal = new Journal(store, this.replay, this.order, () => this.signalSteps());
+    this.#poll = new SignalPoll(this.journal, () => this.#checkSoon());
     if (owner.branches) owner.branches.onChange = () => this.#checkSoon();
     if (owner.branches && store.terms.throwSuspended) this.unwinding = new Unwinding(owner.branches);
   }
@@ -233,7 +238,7 @@ export class Flow {
 
   /**
    * Waits, within an operation, for the first or all of some entries. It resolves if one has changed at a deadline of the `watched`
-   * entries, or `withdrawn` is aborted, before the attempt is suspended.
+   * entries, a poll finds the wait over, or `withdrawn` is aborted, before the attempt is suspended.
    */
   async wait(pending: Entry[], first: boolean, watched = pending, withdrawn?: AbortSignal): Promise<void> {
     const { journal } = this;
@@ -249,7 +254,7 @@ export class Flow {
     const deadlines = watched.map((e) => (e.state === "pending" ? deadlineOf(e) : Infinity));
     let due = first || watched.length === 0 ? Math.min(...deadlines) : Math.max(...deadlines);
     while (!withdrawn?.aborted || this.#closed) {
-      await this.park((go) => this.#closed || this.#alarmUnless(due, withdrawn, go));
+      await this.park((go) => this.#closed || this.#alarmUnless({ pending, first }, due, withdrawn, go));
       if (withdrawn?.aborted) continue;
       const hasPassed = due <= this.order.latest;
       if ((await journal.refresh(pending)) && !this.#closed) break;
@@ -261,18 +266,20 @@ export class Flow {
     this.#renewPatience();
   }
 
-  /** Calls back once, at a time or when a signal is aborted while the attempt is open. */
-  #alarmUnless(due: number, withdrawn: AbortSignal | undefined, go: () => void): void {
+  /** Calls back once, at a time or, while the attempt is open, when a poll finds the wait over or `withdrawn` is aborted. */
+  #alarmUnless(wait: ParkedWait, due: number, withdrawn: AbortSignal | undefined, go: () => void): void {
     const ring = (): void => {
       withdrawn?.removeEventListener("abort", withdraw);
+      this.#poll.waits.delete(wait);
       go();
     };
     const withdraw = (): void => {
       if (this.#closed) return;
       this.order.dropAlarm(ring);
-      go();
+      ring();
     };
     withdrawn?.addEventListener("abort", withdraw);
+    this.#poll.waits.set(wait, withdraw);
     this.order.alarm(due, ring);
   }
 
@@ -315,7 +322,7 @@ export class Flow {
   async #close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
     const { failures, journal } = this;
     this.#stop(thrown !== undefined);
-    if (this.#active > 0 || !this.order.isEmpty) {
+    if (this.#active > 0 || this.#poll.isReading || !this.order.isEmpty) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
@@ -380,6 +387,7 @@ export class Flow {
   #renewPatience(): void {
     clearTimeout(this.#patience);
     this.#patience = undefined;
+    this.#poll.cancel();
   }
 
   #leave(): void {
@@ -413,9 +421,11 @@ export class Flow {
       return;
     }
     const isHeld = !order.isEmpty || failures.experiments.length > 0;
-    if (this.#active === 0 && (isHeld || this.#waits.size > 0 || this.#closed)) {
+    if (this.#active === 0 && !this.#poll.isReading && (isHeld || this.#waits.size > 0 || this.#closed)) {
       if (this.#closed || (branches && branches.running() === undefined)) this.#giveUp();
       else this.#patience ??= setTimeout(() => this.#giveUp(), this.#delay(isHeld));
+      // Only a replay delivers a cancellation to the other branches.
+      if (this.#patience && !isHeld && !this.#isCancelled) this.#poll.schedule();
     }
     clearTimeout(this.#alarm);
     const due = order.nextAlarm;
@@ -459,6 +469,12 @@ export class Flow {
         "end that work before the wait, or move it into a step; if the branch waits for a limiter, " +
         "call the limiter inside the step, as in steps.run(name, () => limit(work))";
       this.journal.store.warn("branch", `a suspension was delayed by a branch that still awaits ${awaited}: ${advice}`);
+    }
+    const [snoozed] = this.snoozedSteps;
+    if (snoozed !== undefined) {
+      const problem = `the handler caught a snooze of step ${JSON.stringify(snoozed)} and then suspended`;
+      const advice = "a replay runs that step again, so rethrow the snooze, or throw RetryAfter in the step instead";
+      this.journal.store.warn("caught snooze", `${problem}: ${advice}`);
     }
     const isShielded = this.shields > 0 && this.journal.hasRules;
     this.interrupt({ kind: "suspended", ...merge([...this.#waits.keys()]), ...(isShielded && { shielded: true }) });

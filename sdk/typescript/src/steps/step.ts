@@ -83,6 +83,7 @@ class StepCall {
     const entry = this.#journal.claim("step", name);
     const sleep = retrySleep(this.#journal, name);
     flow.failures.open.delete(name);
+    flow.snoozedSteps.delete(name);
     if (sleep) flow.replay.reach(sleep);
     const interrupted = entry?.interrupted ? entry : sleep?.interrupted && sleep;
     if (interrupted) return flow.cancel(interrupted);
@@ -282,6 +283,7 @@ class StepCall {
     if (this.#isStopped && (isRun || this.#signal)) await this.#interrupt(seconds);
     const failure = failed(error);
     if (failure.kind !== "failed") {
+      if (failure.kind === "snoozed") flow.snoozedSteps.add(name);
       journal.release("step", name);
       throw error;
     }

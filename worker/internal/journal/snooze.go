@@ -1,0 +1,30 @@
+package journal
+
+import (
+	"slices"
+	"time"
+)
+
+// setSnoozed notes whether the last call of a step has returned a snooze.
+func (j *Journal) setSnoozed(step string, snoozed bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.snoozed = slices.DeleteFunc(j.snoozed, func(name string) bool { return name == step })
+	if snoozed {
+		j.snoozed = append(j.snoozed, step)
+	}
+}
+
+// reportCaughtSnooze warns if a suspended handler has returned err instead of a step's snooze. A snooze is not recorded, so the replay
+// runs that step again, although the handler may have done its work in another way.
+func (j *Journal) reportCaughtSnooze(err error) {
+	j.mu.Lock()
+	steps := slices.Clone(j.snoozed)
+	j.mu.Unlock()
+	if len(steps) == 0 || j.attempt.Warner == nil {
+		return
+	}
+	if err == nil || !newRun(err, time.Now()).snoozed {
+		j.attempt.Warner.WarnOfCaughtSnooze(steps[0])
+	}
+}
