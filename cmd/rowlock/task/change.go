@@ -210,8 +210,8 @@ all steps again. A step keeps its idempotency key if its name stays the same. 'r
 failures are kept.
 
 --only-step repeats the named entry, even if work depends on it, and keeps all others. --from-step also repeats
-all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept,
-except the named one, which must be sent again.`,
+all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept
+and listed, except the named one, which must be sent again.`,
 		Example: `  rowlock task retry 000000000001A
   rowlock task retry 000000000001A --payload '{"to":"ann@example.com"}'
   rowlock task retry 000000000001A --only-step charge

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -61,8 +62,11 @@ A finished task has large step results only if its queue had --keep-step-values 
 
 // completeJournal appends the remaining pages to a journal, which may be nil.
 func completeJournal(ctx context.Context, c *cli.Connection, id string, journal *rowlockv1.Journal, stale bool) error {
+	return appendPages(ctx, c, &rowlockv1.ListStepsRequest{TaskId: id, Stale: stale}, journal)
+}
+
+func appendPages(ctx context.Context, c *cli.Connection, request *rowlockv1.ListStepsRequest, journal *rowlockv1.Journal) error {
 	for journal.GetMore() {
-		request := &rowlockv1.ListStepsRequest{TaskId: id, Stale: stale}
 		if n := len(journal.Entries); n > 0 {
 			request.After = journal.Entries[n-1].GetNumber()
 		}
@@ -88,6 +92,7 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 				return nil, err
 			}
 		}
+		kept := describeKeptSignals(ctx, c, ids[0], name) // after the retry, the handler may forget them
 		request := &rowlockv1.RetryFromStepRequest{TaskId: ids[0], Name: name, Only: only, RequestId: requestID}
 		response, err := c.StepAPI.RetryFromStep(ctx, request)
 		result := &rowlockv1.TaskResult{Id: ids[0]}
@@ -95,6 +100,9 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 			result.NewId = response.GetTaskId()
 		}
 		describeRemoved(notes, response)
+		if err == nil {
+			fmt.Fprint(notes, kept)
+		}
 		if err == nil && !only && (result.GetNewId() == "" || c.RequireFeatureLevel(ctx, stepRules, "a retry") == nil) {
 			fmt.Fprintln(notes, "A step keeps its idempotency key if its name stays the same, so a service that deduplicates does not "+
 				"repeat its effect, even one that was undone. A step with a new name has a new key. To start over, enqueue a new task.")
@@ -121,6 +129,30 @@ func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
 	if len(again) > 0 {
 		fmt.Fprintf(w, "Will run again: %s.\n", strings.Join(again, ", "))
 	}
+}
+
+// describeKeptSignals returns a line that lists the signals that a retry of the named entry keeps, or "" if there are none.
+// An error must not prevent the retry, so it becomes part of the line.
+func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string) string {
+	journal := &rowlockv1.Journal{More: true}
+	if err := appendPages(ctx, c, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true}, journal); err != nil {
+		return fmt.Sprintf("Signals that have arrived are kept, but could not be listed: %v\n", err)
+	}
+	var kept []string
+	for _, e := range journal.GetEntries() {
+		arrived := e.GetKind() == rowlockv1.JournalEntry_signal && e.GetState() == rowlockv1.JournalEntry_done
+		if arrived && e.GetName() != name {
+			kept = append(kept, strconv.Quote(e.GetName()))
+		}
+	}
+	if len(kept) == 0 {
+		return ""
+	}
+	const limit = 100
+	if more := len(kept) - limit; more > 0 {
+		kept = append(kept[more:], fmt.Sprintf("and %d earlier ones", more))
+	}
+	return fmt.Sprintf("Kept signals: %s. They answer their waits again, even if a repeated step has a new result.\n", strings.Join(kept, ", "))
 }
 
 // noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again. It checks the first 100.
