@@ -170,6 +170,19 @@ func TestStreamEndsWithoutResult(t *testing.T) {
 	})
 }
 
+func TestEarlyReaderIsToldToReadAgain(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
+		early := m.readStream(id, "")
+		m.forgetStep(l, m.record(l, stepOf("answered", nil))[0])
+		m.expectCall("GET", "/v1/tasks/"+id+"/stream?step=answer&after="+early.after, "", "step_forgotten", "read again without a position")
+
+		again := m.readStream(id, "")
+		m.record(l, stepOf("answer", []byte("1")))
+		again.expect("[result1]")
+	})
+}
+
 func TestStreamWaitsForRetries(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		session := m.session("q")

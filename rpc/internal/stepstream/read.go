@@ -177,7 +177,8 @@ func (r *reader) result(s *stepState, kept *pb.JournalEntry) (*pb.JournalEntry, 
 	case kept != nil && (forgotten || e.Omitted && e.Number == kept.GetNumber()):
 		return kept, nil
 	case forgotten:
-		return nil, r.noResult("step_forgotten", "a checkpoint has forgotten it")
+		return nil, r.noResult("step_forgotten", "a checkpoint has forgotten the steps with its prefix; "+
+			"if the step is still to come, read again without a position")
 	case exists && e.State == task.EntryDone && e.Omitted:
 		return nil, r.noResult("value_omitted", "the value was removed when the task finished; "+
 			"to keep up to 1 MiB of each task's values, use 'rowlock queue set --keep-step-values'")
