@@ -398,8 +398,8 @@ examples/agent/typescript/node_modules: examples/agent/typescript/package-lock.j
 	@touch $@
 
 .PHONY: agent-example-test
-agent-example-test: build web/node_modules examples/agent/typescript/node_modules ## Test examples/agent in Chromium, in Python and TypeScript, while its worker and the leader are killed
-	@.ci/packages chromium
+agent-example-test: build web/node_modules examples/agent/typescript/node_modules ## Test the chat and the framework recipes of examples/agent while workers and the leader are killed
+	@.ci/packages chromium nginx
 	@.ci/sdk-setup $(TOOLS) agent
 	cd examples/agent/python && MYPYPATH=$(CURDIR)/sdk/python $(TOOLS)/python-agent/bin/mypy --strict --follow-imports silent --cache-dir $(TOOLS)/mypy-agent .
 	cd test/web && ROWLOCK_TEST_BINARY=$(CURDIR)/bin/rowlock ROWLOCK_TEST_PYTHON=$(TOOLS)/python-agent/bin/python \

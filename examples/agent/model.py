@@ -1,7 +1,8 @@
-"""A stand-in for a language model, which speaks the streaming chat-completions protocol on loopback. Run `python3 model.py`.
+"""A stand-in for a language model, which speaks the chat-completions protocol on loopback. Run `python3 model.py`.
 
 It answers "refund 7", "refund 7,8" and "list 3 orders" with tool calls, and repeats any other message. As with a real model, no two
 answers are the same. `POST /control` changes the fields of `Control`, and `GET /control` returns them.
+`POST /refunds` stands in for a payment service.
 """
 
 import json
@@ -10,6 +11,7 @@ import re
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -23,6 +25,8 @@ class Control:
     delay: float = 0.1  # seconds between words
     requests: list[dict[str, Any]] = field(default_factory=list)
     abandoned: int = 0  # answers whose client has disconnected
+    refund_status: int | None = 200  # of the next refunds, which wait while it is None
+    refunds: list[dict[str, Any]] = field(default_factory=list)
 
 
 control = Control()
@@ -43,6 +47,21 @@ def deltas(number: int, messages: list[dict[str, Any]]) -> Iterator[dict[str, An
         yield {"content": word}
 
 
+def completion(number: int, messages: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return a whole answer."""
+    while control.pause_after is not None:
+        time.sleep(0.05)
+    parts = list(deltas(number, messages))
+    message: dict[str, Any] = {"role": "assistant", "content": "".join(part.get("content", "") for part in parts) or None}
+    for call in (call for part in parts for call in part.get("tool_calls", [])):
+        if "id" in call:
+            message.setdefault("tool_calls", []).append({"id": call["id"], "type": "function", "function": dict(call["function"])})
+        else:
+            message["tool_calls"][-1]["function"]["arguments"] += call["function"]["arguments"]
+    choice = {"index": 0, "message": message, "finish_reason": "tool_calls" if "tool_calls" in message else "stop"}
+    return {"id": f"answer-{number}", "object": "chat.completion", "created": 0, "model": "stand-in", "choices": [choice]}
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.respond(200, asdict(control))
@@ -52,6 +71,8 @@ class Handler(BaseHTTPRequestHandler):
         if self.path == "/control":
             vars(control).update(body)
             return self.respond(200, {})
+        if self.path == "/refunds":
+            return self.refund(body)
         if self.path != "/v1/chat/completions":
             return self.respond(404, {"error": {"message": "no such route"}})
         with lock:
@@ -61,7 +82,10 @@ class Handler(BaseHTTPRequestHandler):
         if status != 200:
             return self.respond(status, {"error": {"message": f"the stand-in responds with {status}"}})
         try:
-            self.answer(number, body["messages"])
+            if body.get("stream"):
+                self.answer(number, body["messages"])
+            else:
+                self.respond(200, completion(number, body["messages"]))
         except ConnectionError:
             with lock:
                 control.abandoned += 1
@@ -85,6 +109,13 @@ class Handler(BaseHTTPRequestHandler):
             send(delta)
         send({}, "tool_calls" if "tool_calls" in parts[0] else "stop")
         self.wfile.write(b"data: [DONE]\n\n")
+
+    def refund(self, body: dict[str, Any]) -> None:
+        control.refunds.append({**body, "key": self.headers["Idempotency-Key"]})
+        while (status := control.refund_status) is None:
+            time.sleep(0.05)
+        with suppress(ConnectionError):
+            self.respond(status, {})
 
     def respond(self, status: int, body: object) -> None:
         self.send_response(status)

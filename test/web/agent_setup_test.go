@@ -51,9 +51,6 @@ type chatSite struct {
 // inEachLanguage runs a test with a new site for each language. The test starts the workers.
 func inEachLanguage(t *testing.T, members int, test func(*testing.T, *chatSite)) {
 	t.Helper()
-	if agentPython == "" {
-		t.Fatal("ROWLOCK_TEST_PYTHON is not set: make agent-example-test sets it")
-	}
 	for _, language := range agentLanguages {
 		t.Run(language.name, func(t *testing.T) {
 			t.Parallel()
@@ -64,6 +61,19 @@ func inEachLanguage(t *testing.T, members int, test func(*testing.T, *chatSite))
 
 func newChatSite(t *testing.T, language agentLanguage, members int) *chatSite {
 	t.Helper()
+	s := newAgentBackend(t, language, members)
+	awaitListening(t, s.start(t, language.program, language.web...), strings.TrimPrefix(s.url, "http://"))
+	s.browser = open(t)
+	s.do(t, chromedp.Navigate(s.url))
+	return s
+}
+
+// newAgentBackend starts only the cluster and the stand-in.
+func newAgentBackend(t *testing.T, language agentLanguage, members int) *chatSite {
+	t.Helper()
+	if agentPython == "" {
+		t.Fatal("ROWLOCK_TEST_PYTHON is not set: make agent-example-test sets it")
+	}
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	must(t, err)
 	addrs := reserve(t, 2)
@@ -82,7 +92,7 @@ func newChatSite(t *testing.T, language agentLanguage, members int) *chatSite {
 		"ROWLOCK_ADDR=" + s.cluster.AddrList(), "ROWLOCK_URL=" + strings.Join(urls, ","),
 		"PORT=" + port(0), "STAND_IN_PORT=" + port(1), "AGENT_FILES=" + s.files,
 		"PYTHONPATH=" + filepath.Join(root, "sdk", "python"), "PYTHONDONTWRITEBYTECODE=1", "PYTHONNOUSERSITE=1",
-		"OPENAI_BASE_URL=", "OPENAI_MODEL=stand-in", "OPENAI_API_KEY=the-vendors-key",
+		"OPENAI_BASE_URL=", "OPENAI_MODEL=stand-in", "OPENAI_API_KEY=the-vendors-key", "OPENAI_AGENTS_DISABLE_TRACING=1",
 	}
 	eventually.Within(t, waitTimeout, "the newest feature level", func() bool {
 		var status struct {
@@ -95,10 +105,7 @@ func newChatSite(t *testing.T, language agentLanguage, members int) *chatSite {
 	s.cli(t, "queue", "set", "chat", "--keep-step-values")
 	s.cli(t, "queue", "set", "model", "--rate", "600/m", "--rate-burst", "1")
 	awaitListening(t, s.start(t, agentPython, filepath.Join("..", "model.py")), addrs[1])
-	awaitListening(t, s.start(t, language.program, language.web...), addrs[0])
 	s.control(t, `{"delay": 0}`)
-	s.browser = open(t)
-	s.do(t, chromedp.Navigate(s.url))
 	return s
 }
 
@@ -132,6 +139,7 @@ func (s *chatSite) cli(t *testing.T, args ...string) string {
 // standIn is what the stand-in for the model has seen.
 type standIn struct {
 	Abandoned int
+	Refunds   []struct{ Key string }
 	Requests  []struct {
 		Authorization string
 		Messages      []struct{ Role, Content string }
@@ -190,6 +198,14 @@ func (s *chatSite) post(t *testing.T, route, body string) {
 func (s *chatSite) chatID(t *testing.T) string {
 	t.Helper()
 	return ask[string](t, s.browser, `new URLSearchParams(location.search).get("chat")`)
+}
+
+// owner returns the user of the page's chat.
+func (s *chatSite) owner(t *testing.T) string {
+	t.Helper()
+	chat, err := s.client.Get(t.Context(), s.chatID(t))
+	must(t, err)
+	return chat.Labels["owner"]
 }
 
 // rerun repeats a finished chat from a step, and opens the new chat.

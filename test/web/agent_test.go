@@ -377,7 +377,7 @@ func TestAgentExampleStoresALargeToolResultElsewhere(t *testing.T) {
 		s.say(t, "list 100000 orders")
 		s.see(t, "Answer 2. The tool said: The result is in the file ")
 		name := regexp.MustCompile(`[0-9a-f]{64}`).FindString(s.text())
-		data, err := os.ReadFile(filepath.Join(s.files, name))
+		data, err := os.ReadFile(filepath.Join(s.files, s.owner(t), name))
 		must(t, err)
 		var orders []struct{ Order int }
 		must(t, json.Unmarshal(data, &orders))
@@ -515,6 +515,33 @@ func TestAgentExampleUsesTheVendorsKeyOnlyWithItsURL(t *testing.T) {
 			if got := s.model(t).Requests[i].Authorization; got != want {
 				t.Errorf("request %d: got the authorization %q, want %q", i+1, got, want)
 			}
+		}
+	})
+}
+
+func TestAgentExampleWorksBehindNginx(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		addr := reserve(t, 1)[0]
+		runNginx(t, addr, "", fmt.Sprintf("server { listen %s; location / { proxy_pass %s; } }", addr, s.url))
+		s.do(t, chromedp.Navigate("http://"+addr))
+		s.startWorker(t)
+		s.say(t, "hello")
+		s.shows(t, "hello", "Answer 1. You said: hello")
+	})
+}
+
+func TestAgentExampleLabelsEveryTaskWithItsOwner(t *testing.T) {
+	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
+		s.startWorker(t)
+		s.say(t, "hello")
+		s.shows(t, "hello", "Answer 1. You said: hello")
+		s.say(t, "/end")
+		s.see(t, "This chat has ended (completed).")
+		var owned []struct{ Kind string }
+		listed := s.cli(t, "task", "list", "--state", "completed", "--where", "labels.owner == "+quote(s.owner(t)), "-o", "json")
+		must(t, json.Unmarshal([]byte(listed), &owned))
+		if len(owned) != 2 {
+			t.Errorf("the owner's label selects %v, want the chat and its child", owned)
 		}
 	})
 }

@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from rowlock import ChildFailed, SignalTimeout, StepFailed, steps, task
+from rowlock import ChildFailed, SignalTimeout, StepFailed, current_task, steps, task
 
 from llm import Message, ask_model
 from tools import NEED_APPROVAL, mistake_in, run_tool
@@ -49,7 +49,7 @@ def answer(turn: int, messages: list[Message], view: View) -> None:
         name = f"turn/{turn}/{number}"
         try:
             # region stop
-            child = steps.spawn(f"{name}/model", ask_model, messages)
+            child = steps.spawn(f"{name}/model", ask_model.options(labels=current_task().labels), messages)
             stop = steps.signal(f"{name}/stop", mailbox=f"stop/{turn}")
             view.save({"messages": messages, "turn": turn, "answering": child.id})
             stopped = steps.first(f"{name}/first", [stop, child]) is stop  # cancels the loser

@@ -11,7 +11,8 @@ from rowlock import Snooze, steps, task
 from tools import TOOLS
 
 Message = dict[str, Any]
-OPTIONS: dict[str, Any] = {"model": os.environ.get("OPENAI_MODEL", "stand-in"), "tools": TOOLS, "max_completion_tokens": 1000}
+MODEL = os.environ.get("OPENAI_MODEL", "stand-in")
+OPTIONS: dict[str, Any] = {"model": MODEL, "tools": TOOLS, "max_completion_tokens": 1000}
 
 
 def connect() -> AsyncOpenAI:

@@ -58,16 +58,16 @@ def mistake_in(name: str, arguments: str) -> str | None:
 def run_tool(name: str, arguments: str) -> str:
     user = current_task().labels["owner"]
     if name == "list_orders":
-        return store_if_large(list_orders(user, ListOrders.model_validate_json(arguments).limit))
+        return store_if_large(user, list_orders(user, ListOrders.model_validate_json(arguments).limit))
     if name == "refund":
         return refund(user, Refund.model_validate_json(arguments).order)
     raise NotImplementedError(name)
 
 
-def store_if_large(result: str) -> str:
+def store_if_large(user: str, result: str) -> str:
     if len(result) <= 2000:
         return result
     name = hashlib.sha256(result.encode()).hexdigest()  # a repeated step writes the same file
-    FILES.mkdir(parents=True, exist_ok=True)
-    (FILES / name).write_text(result, encoding="utf-8")
+    (FILES / user).mkdir(parents=True, exist_ok=True)
+    (FILES / user / name).write_text(result, encoding="utf-8")
     return f"The result is in the file {name}. It starts with: {result[:1000]}"

@@ -99,6 +99,7 @@ async def stop(request: web.Request) -> web.Response:
 async def events(request: web.Request) -> web.StreamResponse:
     chat_id = await own_chat(request)
     response = web.StreamResponse(headers={"Content-Type": "text/event-stream", "Cache-Control": "no-store"})
+    response.headers["X-Accel-Buffering"] = "no"  # nginx would hold the events back
     await response.prepare(request)
 
     async def send(event: str, data: object) -> None:

@@ -1,5 +1,5 @@
 // A support agent. Each chat is one task.
-import { type Checkpoint, ChildFailed, SignalTimeout, StepFailed, steps, task } from "@rowlock/sdk";
+import { type Checkpoint, ChildFailed, currentTask, SignalTimeout, StepFailed, steps, task } from "@rowlock/sdk";
 import { askModel, type Message, type Reply } from "./llm.js";
 import { mistakeIn, NEED_APPROVAL, runTool } from "./tools.js";
 
@@ -40,7 +40,7 @@ async function answer(turn: number, messages: Message[], view: Checkpoint<View>)
     let reply: Reply;
     try {
       // #region stop
-      const child = await steps.spawn(`${name}/model`, askModel, messages);
+      const child = await steps.spawn(`${name}/model`, askModel, messages, { labels: currentTask()?.labels });
       const stop = await steps.message(`${name}/stop`, `stop/${turn}`);
       await view.save({ messages, turn, answering: child.id });
       const first = await steps.first(`${name}/first`, [stop, child]); // cancels the loser

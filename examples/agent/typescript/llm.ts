@@ -7,10 +7,12 @@ import { TOOLS } from "./tools.js";
 export type Message = ChatCompletionMessageParam;
 export type Reply = ChatCompletionAssistantMessageParam;
 
-const OPTIONS = { model: process.env.OPENAI_MODEL ?? "stand-in", tools: TOOLS, max_completion_tokens: 1000 };
+export const MODEL = process.env.OPENAI_MODEL ?? "stand-in";
+const OPTIONS = { model: MODEL, tools: TOOLS, max_completion_tokens: 1000 };
 const standIn = { baseURL: `http://127.0.0.1:${Number(process.env.STAND_IN_PORT ?? 8001)}/v1`, apiKey: "none" };
+export const endpoint = process.env.OPENAI_BASE_URL?.trim() ? {} : standIn;
 // Rowlock does the retries. Those of the client would bypass the rate limit.
-const openai = new OpenAI({ maxRetries: 0, ...(process.env.OPENAI_BASE_URL?.trim() ? {} : standIn) });
+export const openai = new OpenAI({ maxRetries: 0, ...endpoint });
 
 // #region model
 export const askModel = task("ask_model", { queue: "model" }, (messages: Message[]) =>

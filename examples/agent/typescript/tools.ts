@@ -10,7 +10,7 @@ import { z } from "zod";
 const FILES = process.env.AGENT_FILES ?? "files"; // in production, a bucket that all workers share
 
 const ListOrders = z.object({ limit: z.int().min(1).max(100_000) }).describe("List the user's latest orders.");
-const Refund = z.object({ order: z.int().min(1) }).describe("Refund an order.");
+export const Refund = z.object({ order: z.int().min(1) }).describe("Refund an order.");
 
 const SCHEMAS = new Map<string, z.ZodType>(Object.entries({ list_orders: ListOrders, refund: Refund }));
 export const TOOLS: ChatCompletionTool[] = [...SCHEMAS].map(([name, schema]) => ({
@@ -19,7 +19,7 @@ export const TOOLS: ChatCompletionTool[] = [...SCHEMAS].map(([name, schema]) => 
 }));
 export const NEED_APPROVAL = new Set(["refund"]);
 
-function listOrders(_user: string, limit: number): string {
+export function listOrders(_user: string, limit: number): string {
   return JSON.stringify(Array.from({ length: limit }, (_, i) => ({ order: i + 1, item: "green tea" })));
 }
 
@@ -44,15 +44,15 @@ export function mistakeIn(name: string, args: string): string | undefined {
 export async function runTool(name: string, args: string): Promise<string> {
   const user = currentTask()?.labels.owner;
   if (!user) throw new Error("the chat has no owner");
-  if (name === "list_orders") return storeIfLarge(listOrders(user, ListOrders.parse(JSON.parse(args)).limit));
+  if (name === "list_orders") return storeIfLarge(user, listOrders(user, ListOrders.parse(JSON.parse(args)).limit));
   if (name === "refund") return refund(user, Refund.parse(JSON.parse(args)).order);
   throw new Error(`${name} is not implemented`);
 }
 
-async function storeIfLarge(result: string): Promise<string> {
+async function storeIfLarge(user: string, result: string): Promise<string> {
   if (result.length <= 2000) return result;
   const name = createHash("sha256").update(result).digest("hex"); // a repeated step writes the same file
-  await mkdir(FILES, { recursive: true });
-  await writeFile(join(FILES, name), result);
+  await mkdir(join(FILES, user), { recursive: true });
+  await writeFile(join(FILES, user, name), result);
   return `The result is in the file ${name}. It starts with: ${result.slice(0, 1000)}`;
 }

@@ -100,6 +100,7 @@ async function events(chatId: string, response: ServerResponse): Promise<void> {
   const { signal } = closed;
   if (response.destroyed) return;
   response.on("close", () => closed.abort());
+  response.setHeader("X-Accel-Buffering", "no"); // nginx would hold the events back
   response.writeHead(200, { "Content-Type": "text/event-stream", "Cache-Control": "no-store" }).flushHeaders();
   const send = (event: string, data: unknown) =>
     new Promise((sent) => response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`, sent));

@@ -1,0 +1,238 @@
+//go:build examples
+
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// recipe is a program of examples/agent that serves the queue "support".
+type recipe struct {
+	name     string
+	language agentLanguage
+	fields   string // further fields of the payload
+}
+
+var (
+	frameworkRecipes = []recipe{
+		{"openai-agents", pythonWorker("openai_agents"), ""},
+		{"generateText", typeScriptWorker("vercel.ts"), ""},
+		{"streamText", typeScriptWorker("vercel.ts"), `, "stream": true`},
+	}
+	minimalRecipes = []recipe{
+		{"minimal-python", pythonWorker("minimal"), ""},
+		{"minimal-typescript", typeScriptWorker("minimal.ts"), ""},
+	}
+)
+
+func pythonWorker(module string) agentLanguage {
+	return agentLanguage{name: "python", program: agentPython, worker: []string{"-m", "rowlock", "worker", module}}
+}
+
+func typeScriptWorker(file string) agentLanguage {
+	return agentLanguage{name: "typescript", program: "node", worker: []string{"--import", "tsx", file}}
+}
+
+// recipeRun is a recipe's worker with its latest task.
+type recipeRun struct {
+	*chatSite
+	t      *testing.T
+	fields string
+	worker *process.Process
+	id     string
+}
+
+func withEachRecipe(t *testing.T, recipes []recipe, test func(*testing.T, *recipeRun)) {
+	t.Helper()
+	for _, recipe := range recipes {
+		t.Run(recipe.name, func(t *testing.T) {
+			t.Parallel()
+			s := newAgentBackend(t, recipe.language, 1)
+			test(t, &recipeRun{chatSite: s, t: t, fields: recipe.fields, worker: s.startWorker(t)})
+		})
+	}
+}
+
+func (r *recipeRun) enqueue(question string) {
+	r.t.Helper()
+	payload := fmt.Sprintf(`{"user": "ada", "question": %q%s}`, question, r.fields)
+	r.id = strings.TrimSpace(r.cli(r.t, "enqueue", "support", "--kind", "support", "--retry-delays", "10ms", "--payload", payload))
+}
+
+func (r *recipeRun) killWorker() {
+	r.t.Helper()
+	must(r.t, r.worker.Kill())
+	r.worker = r.startWorker(r.t)
+}
+
+// awaitEntry returns the entry whose name has a suffix, once it exists.
+func (r *recipeRun) awaitEntry(suffix string) (found client.Step) {
+	r.t.Helper()
+	eventually.Within(r.t, waitTimeout, "the entry "+suffix, func() bool {
+		for _, e := range r.journal(r.t, r.id) {
+			if strings.HasSuffix(e.Name, suffix) {
+				found = e
+			}
+		}
+		return found.Name != ""
+	})
+	return found
+}
+
+func (r *recipeRun) decide(order int, approved bool) {
+	r.t.Helper()
+	wait := r.awaitEntry(fmt.Sprintf("/refund/%d/approval", order))
+	_, err := r.client.Signal(r.t.Context(), r.id, wait.Name, approved)
+	must(r.t, err)
+}
+
+// awaitCalls waits until the stand-in has had at least so many requests and refunds.
+func (r *recipeRun) awaitCalls(requests, refunds int) {
+	r.t.Helper()
+	eventually.Within(r.t, waitTimeout, fmt.Sprintf("%d requests and %d refunds", requests, refunds), func() bool {
+		seen := r.model(r.t)
+		return len(seen.Requests) >= requests && len(seen.Refunds) >= refunds
+	})
+}
+
+// await waits until the task has a state or reason.
+func (r *recipeRun) await(want string) (task *client.TaskInfo) {
+	r.t.Helper()
+	eventually.Within(r.t, waitTimeout, "a task that is "+want, func() bool {
+		var err error
+		task, err = r.client.Get(r.t.Context(), r.id)
+		must(r.t, err)
+		found := string(task.State) == want || task.Reason == want
+		if !found && task.State.Ended() {
+			r.t.Fatalf("the task is %s, want %s: %v", task.State, want, task.Errors)
+		}
+		return found
+	})
+	return task
+}
+
+func (r *recipeRun) expectAnswer(want string) {
+	r.t.Helper()
+	var got string
+	must(r.t, json.Unmarshal(r.await("completed").Result, &got))
+	if !strings.Contains(got, want) {
+		r.t.Errorf("got the answer %q, want %q in it", got, want)
+	}
+}
+
+// expectCalls checks the numbers of calls so far, and that only order 7 was refunded.
+func (r *recipeRun) expectCalls(requests, refunds int) {
+	r.t.Helper()
+	seen := r.model(r.t)
+	want := slices.Repeat([]struct{ Key string }{{"refund/ada/7"}}, refunds)
+	if len(seen.Requests) != requests || !slices.Equal(seen.Refunds, want) {
+		r.t.Errorf("got %d requests and the refunds %v, want %d and %v", len(seen.Requests), seen.Refunds, requests, want)
+	}
+}
+
+// TestAgentExampleRecipeRepeatsOnlyInterruptedCalls kills the worker while it waits for an approval, a tool and the model.
+func TestAgentExampleRecipeRepeatsOnlyInterruptedCalls(t *testing.T) {
+	withEachRecipe(t, slices.Concat(frameworkRecipes, minimalRecipes), func(t *testing.T, r *recipeRun) {
+		r.control(t, `{"refund_status": null}`)
+		r.enqueue("refund 8,7")
+		r.await("waiting_for_signal")
+		r.killWorker()
+		r.expectCalls(1, 0)
+
+		r.decide(8, false)
+		r.decide(7, true)
+		r.awaitCalls(1, 1)
+		r.killWorker()
+		r.awaitCalls(1, 2)
+		r.control(t, `{"refund_status": 200, "pause_after": 0}`)
+
+		r.awaitCalls(2, 2)
+		r.killWorker()
+		r.awaitCalls(3, 2)
+		r.control(t, `{"pause_after": null}`)
+		r.expectAnswer("The tool said: Refunded order 7.")
+		r.expectCalls(3, 2)
+	})
+}
+
+func TestAgentExampleRecipeHidesA429FromTheModel(t *testing.T) {
+	withEachRecipe(t, frameworkRecipes, func(t *testing.T, r *recipeRun) {
+		r.control(t, `{"status": 429, "refund_status": 429, "retry_after": "3600"}`)
+		r.enqueue("refund 7")
+		r.await("sleeping")
+		r.expectCalls(1, 0)
+		r.control(t, `{"status": 200}`)
+		r.cli(t, "task", "retry", r.id)
+
+		r.decide(7, true)
+		r.await("sleeping")
+		r.killWorker()
+		r.expectCalls(2, 1)
+		r.control(t, `{"refund_status": 200}`)
+		r.cli(t, "task", "retry", r.id)
+		r.expectAnswer("The tool said: Refunded order 7.")
+		r.expectCalls(3, 2)
+	})
+}
+
+func TestAgentExampleRecipeReplaysAFinalFailure(t *testing.T) {
+	withEachRecipe(t, frameworkRecipes, func(t *testing.T, r *recipeRun) {
+		r.enqueue("refund 7")
+		r.awaitEntry("/approval")
+		r.control(t, `{"refund_status": 402, "pause_after": 0}`)
+		r.decide(7, true)
+		r.awaitCalls(2, 1)
+		r.killWorker()
+		r.awaitCalls(3, 1)
+		r.control(t, `{"pause_after": null}`)
+		r.expectAnswer("the refund was declined")
+		r.expectCalls(3, 1)
+
+		// The model's final failure ends the task, even if an earlier request has succeeded.
+		r.enqueue("refund 7")
+		r.awaitEntry("/approval")
+		r.control(t, `{"status": 500, "refund_status": 500}`)
+		r.decide(7, true)
+		r.await("dead_letter")
+		r.expectCalls(3+1+5, 1+3)
+
+		r.control(t, `{"status": 200}`)
+		r.enqueue("list 2 orders")
+		r.expectAnswer("green tea")
+	})
+}
+
+// TestAgentExampleRecipeStopsAtACancellation cancels a task while it waits for approvals, a tool and the model.
+func TestAgentExampleRecipeStopsAtACancellation(t *testing.T) {
+	withEachRecipe(t, frameworkRecipes, func(t *testing.T, r *recipeRun) {
+		cancel := func(requests, refunds int) {
+			t.Helper()
+			r.cli(t, "task", "cancel", r.id, "--grace", "1h")
+			r.await("cancelled")
+			r.expectCalls(requests, refunds)
+		}
+		r.enqueue("refund 7,8")
+		r.await("waiting_for_signal")
+		r.killWorker()
+		cancel(1, 0)
+
+		r.control(t, `{"refund_status": null}`)
+		r.enqueue("refund 7,8")
+		r.decide(7, true)
+		r.awaitCalls(2, 1)
+		cancel(2, 1)
+
+		r.control(t, `{"pause_after": 0}`)
+		r.enqueue("refund 7")
+		r.awaitCalls(3, 1)
+		cancel(3, 1)
+	})
+}
