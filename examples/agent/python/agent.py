@@ -48,13 +48,11 @@ def answer(turn: int, messages: list[Message], view: View) -> None:
     for number in range(8):
         name = f"turn/{turn}/{number}"
         try:
-            # region stop
             child = steps.spawn(f"{name}/model", ask_model.options(labels=current_task().labels), messages)
             stop = steps.signal(f"{name}/stop", mailbox=f"stop/{turn}")
             view.save({"messages": messages, "turn": turn, "answering": child.id})
             stopped = steps.first(f"{name}/first", [stop, child]) is stop  # cancels the loser
             reply = note("Stopped.") if stopped else child.result()
-            # endregion
         except ChildFailed:
             reply = note("The model is not available.")
         messages.append(reply)
@@ -69,7 +67,6 @@ def answer(turn: int, messages: list[Message], view: View) -> None:
 def use_tool(call: str, function: dict[str, str], messages: list[Message], view: View) -> str:
     tool, arguments = function["name"], function["arguments"]
     try:
-        # region approval
         if mistake := mistake_in(tool, arguments):
             return mistake
         if tool in NEED_APPROVAL:
@@ -78,7 +75,6 @@ def use_tool(call: str, function: dict[str, str], messages: list[Message], view:
                 return "The user rejected the call."
             view.save({"messages": messages})
         return steps.run(call, run_tool, tool, arguments, max_attempts=3)
-        # endregion
     except SignalTimeout:
         return "The user did not approve the call in time."
     except StepFailed:

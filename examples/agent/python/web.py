@@ -43,7 +43,6 @@ def user_of(request: web.Request) -> str:
     return hashlib.sha256(session.encode()).hexdigest()
 
 
-# region owner
 async def own_chat(request: web.Request) -> str:
     user = user_of(request)
     with suppress(InvalidError, NotFoundError):
@@ -51,7 +50,6 @@ async def own_chat(request: web.Request) -> str:
         if found.queue == "chat" and found.labels.get("owner") == user:
             return found.id
     raise web.HTTPNotFound(text="There is no such chat.")
-    # endregion
 
 
 @routes.get("/")
@@ -115,7 +113,6 @@ async def events(request: web.Request) -> web.StreamResponse:
     return response
 
 
-# region follow
 async def follow(chat_id: str, send: Callable[[str, object], Awaitable[None]]) -> None:
     after = 0
     while True:
@@ -128,7 +125,6 @@ async def follow(chat_id: str, send: Callable[[str, object], Awaitable[None]]) -
                 async for event in client.astream(child, "answer"):
                     if event.type != "result":  # the next view has the result
                         await send(event.type, event.text)
-    # endregion
 
 
 @web.middleware

@@ -39,13 +39,11 @@ async function answer(turn: number, messages: Message[], view: Checkpoint<View>)
     const name = `turn/${turn}/${number}`;
     let reply: Reply;
     try {
-      // #region stop
       const child = await steps.spawn(`${name}/model`, askModel, messages, { labels: currentTask()?.labels });
       const stop = await steps.message(`${name}/stop`, `stop/${turn}`);
       await view.save({ messages, turn, answering: child.id });
       const first = await steps.first(`${name}/first`, [stop, child]); // cancels the loser
       reply = first === stop ? note("Stopped.") : await child.result();
-      // #endregion
     } catch (e) {
       if (!(e instanceof ChildFailed)) throw e;
       reply = note("The model is not available.");
@@ -67,7 +65,6 @@ async function useTool(
   view: Checkpoint<View>,
 ): Promise<string> {
   try {
-    // #region approval
     const mistake = mistakeIn(tool, args);
     if (mistake) return mistake;
     if (NEED_APPROVAL.has(tool)) {
@@ -76,7 +73,6 @@ async function useTool(
       await view.save({ messages });
     }
     return await steps.run(call, () => runTool(tool, args), { maxAttempts: 3 });
-    // #endregion
   } catch (e) {
     if (e instanceof SignalTimeout) return "The user did not approve the call in time.";
     if (e instanceof StepFailed) return "The tool failed.";

@@ -34,7 +34,6 @@ function userOf(request: IncomingMessage): string {
   return createHash("sha256").update(session).digest("hex");
 }
 
-// #region owner
 async function ownChat(request: IncomingMessage, id: string): Promise<string> {
   const user = userOf(request);
   const found = await client.get(id).catch((e) => {
@@ -43,7 +42,6 @@ async function ownChat(request: IncomingMessage, id: string): Promise<string> {
   if (found?.queue !== "chat" || found.labels?.owner !== user) throw new HttpError(404, "There is no such chat.");
   return found.id;
 }
-// #endregion
 
 async function bodyOf<T>(request: IncomingMessage, schema: z.ZodType<T>): Promise<T> {
   let text = "";
@@ -115,7 +113,6 @@ async function events(chatId: string, response: ServerResponse): Promise<void> {
   }
 }
 
-// #region follow
 async function follow(chatId: string, send: (event: string, data: unknown) => Promise<unknown>, signal: AbortSignal) {
   for (let after = 0; ; ) {
     const saved = await client.waitForCheckpoint(chatId, "view", { after, signal });
@@ -133,7 +130,6 @@ async function follow(chatId: string, send: (event: string, data: unknown) => Pr
     }
   }
 }
-// #endregion
 
 function httpError(e: unknown): HttpError {
   if (e instanceof HttpError) return e;
