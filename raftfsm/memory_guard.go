@@ -122,14 +122,13 @@ func (g *memoryGuard) refusalAt(cluster *clusterMemory, used uint64) error {
 		largest := memoryParts[g.replica.largestPart.Load()]
 		remedy := nodeerror.MemoryRemedy(largest, "")
 		return fmt.Errorf(
-			"%w: the backlog needs %s, and the memory limit of member %s allows %s; "+
-				"%s; or raise --memory-limit; see 'rowlock doctor'",
+			"%w: the backlog needs %s, and the memory limit of member %s allows %s; %s; or raise --memory-limit; "+
+				"see 'rowlock doctor'",
 			ErrNoMemory, mebibytes(used), cluster.limitedBy, mebibytes(cluster.budget), remedy)
 	}
 	if cluster.heapFull != "" {
 		return fmt.Errorf(
-			"%w: the heap of member %s is close to its memory limit, "+
-				"although the backlog needs only %s: %s",
+			"%w: the heap of member %s is close to its memory limit, although the backlog needs only %s: %s",
 			ErrNoMemory, cluster.heapFull, mebibytes(used), nodeerror.HeapRemedy)
 	}
 	return nil
@@ -332,8 +331,7 @@ func (g *memoryGuard) backfillGrowth(
 	limit := cluster.budget / 4
 	if growth > limit {
 		return 0, fmt.Errorf(
-			"%w: the memory limit of member %s allows %d ticks of this schedule per backfill: "+
-				"use a shorter range",
+			"%w: the memory limit of member %s allows %d ticks of this schedule per backfill: use a shorter range",
 			ErrTooLarge, cluster.limitedBy, limit/perTick)
 	}
 	return growth, nil

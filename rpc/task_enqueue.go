@@ -245,8 +245,9 @@ func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest)
 			return nil
 		}
 		return fault.New(codes.FailedPrecondition, "request_forgotten",
-			"the request was first sent at %s, too long ago to know whether it was applied: "+
-				"check whether its tasks exist, and if not, use a new request_id",
+			"the request was first sent at %s, "+
+				"too long ago to know whether it was applied: check whether its tasks exist, and if not, "+
+				"use a new request_id",
 			req.GetFirstSentAt().AsTime().Format(time.RFC3339))
 	})
 }
@@ -447,8 +448,7 @@ func (f *fullQueues) refusal(t *task.NewTask) *pb.Status {
 	}
 
 	// The outbox's relay recognizes this wording.
-	remedy := fmt.Sprintf("a payload of %d bytes can never fit: "+
-		"make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))
+	remedy := fmt.Sprintf("a payload of %d bytes can never fit: make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))
 	return fault.Part(queueFull(&full.Queue, remedy))
 }
 

@@ -155,52 +155,41 @@ var codeTexts = [codeCount]string{
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +
-		"purge it, cancel its tasks and delete its dead letters; " +
-		"if a purge is in progress, wait for it to finish",
+		"purge it, cancel its tasks and delete its dead letters; if a purge is in progress, wait for it to finish",
 
-	TooManyQueues: "too many queues " +
-		"(limit 10,000 at a time, 4,194,304 in the cluster's lifetime): " +
+	TooManyQueues: "too many queues (limit 10,000 at a time, 4,194,304 in the cluster's lifetime): " +
 		"reuse a queue, or delete unused ones with 'rowlock queue delete'",
 	TooManyProducers: "too many producers (limit 100,000 in an hour below feature level 5): " +
 		"reuse clients, or upgrade all members",
 	TooManySchedules: "too many schedules (limit 100,000, with 512 MiB of templates): " +
 		"delete unused ones with 'rowlock schedule delete'",
-	ScheduleFull: "the schedule has too many unfinished tasks " +
-		"(limit 1,000, or 2,000 in workflows and batches): add workers or cancel some tasks",
+	ScheduleFull: "the schedule has too many unfinished tasks (limit 1,000, or 2,000 in workflows and batches): " +
+		"add workers or cancel some tasks",
 	TooManyOperations: "too many unfinished operations (limit 100): " +
 		"wait for one to finish, or stop one with 'rowlock operation abort'",
-	TooManyHolds: "too many kinds are held (limit 1,000 in a queue): " +
-		"lift some holds, or hold the whole queue",
+	TooManyHolds: "too many kinds are held (limit 1,000 in a queue): lift some holds, or hold the whole queue",
 	QueueFull: "the queue is full (limit max_tasks or max_bytes): " +
 		"wait for tasks to finish, or raise the limit with 'rowlock queue set'",
 	QuotaExceeded: "a quota is full (limit shown by 'rowlock quota list'): " +
-		"delete unused queues or tasks, " +
-		"or ask an administrator to raise it with 'rowlock quota set'",
-	TooManyWorkflows: "too many workflows " +
-		"(limit 100,000 below feature level 5, including those that finished in the last 24 h): " +
+		"delete unused queues or tasks, or ask an administrator to raise it with 'rowlock quota set'",
+	TooManyWorkflows: "too many workflows (limit 100,000 below feature level 5, including those that finished in the last 24 h): " +
 		"upgrade all members",
-	TooManyBatches: "too many batches " +
-		"(limit 100,000 with 256 MiB of callbacks below feature level 5, including those that " +
-		"finished in the last 24 h): upgrade all members",
-	JournalFull: "the journal is full " +
-		"(limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
+	TooManyBatches: "too many batches (limit 100,000 with 256 MiB of callbacks below feature level 5, " +
+		"including those that finished in the last 24 h): upgrade all members",
+	JournalFull: "the journal is full (limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
 		"forget old entries when you save a checkpoint, or move work into children",
-	JournalChanged: "a repair has undone the failure that the write confirms: " +
-		"release the task, so that its handler starts again",
-	MailboxFull: "the task's mailboxes are full " +
-		"(limit 1,000 unreceived messages, 32 MiB, and 15/16 of the journal's limits): " +
+	JournalChanged: "a repair has undone the failure that the write confirms: release the task, so that its handler starts again",
+	MailboxFull: "the task's mailboxes are full (limit 1,000 unreceived messages, 32 MiB, and 15/16 of the journal's limits): " +
 		"send the message again after the task has received some",
-	SignalTooLate: "the signal is too late: the task's wait for it has timed out or was cancelled",
-	NoSuchStep: "the journal has no entry with this name: " +
-		"list the entries with 'rowlock task steps'",
-	StepNotFailing: "the step is not failing: it has a result, or was interrupted; " +
-		"see 'rowlock task steps'",
-	FailureHandled: "the handler has continued after the step's failure, " +
-		"and may have compensated for it: see 'rowlock task explain' and 'rowlock task steps'",
+	SignalTooLate:  "the signal is too late: the task's wait for it has timed out or was cancelled",
+	NoSuchStep:     "the journal has no entry with this name: list the entries with 'rowlock task steps'",
+	StepNotFailing: "the step is not failing: it has a result, or was interrupted; see 'rowlock task steps'",
+	FailureHandled: "the handler has continued after the step's failure, and may have compensated for it: " +
+		"see 'rowlock task explain' and 'rowlock task steps'",
 	TaskSuspended: "it is waiting for a sleep, signal or child: see 'rowlock task explain'; " +
 		"'rowlock task reschedule' ends a sleep, and 'rowlock task signal' ends a wait",
-	DocumentsFull: "a token, alert or setting is too large, or there are too many " +
-		"(limit 64 KiB each, 10,000 and 32 MiB in total): make it smaller, or delete unused ones",
+	DocumentsFull: "a token, alert or setting is too large, or there are too many (limit 64 KiB each, 10,000 and 32 MiB in total): " +
+		"make it smaller, or delete unused ones",
 }
 
 // Error implements the error interface. OK and Existing are never used as errors.

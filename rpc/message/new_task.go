@@ -62,8 +62,6 @@ func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 // CheckWords rejects control characters in a task's kind, keys, trace context and labels. They
 // cannot be sent in webhook headers, and are invisible in lists.
 func CheckWords(t *pb.NewTask) error {
-	const problem = "has a control character, such as a newline: remove it"
-
 	words := [...]struct{ field, text string }{
 		{"kind", t.GetKind()},
 		{"unique_key", t.GetUniqueKey()},
@@ -75,7 +73,8 @@ func CheckWords(t *pb.NewTask) error {
 	}
 	for _, word := range &words {
 		if hasControl(word.text) {
-			return fault.Invalid("%s %q %s", word.field, Clip(word.text), problem)
+			return fault.Invalid("%s %q has a control character, such as a newline: remove it",
+				word.field, Clip(word.text))
 		}
 	}
 
@@ -89,7 +88,8 @@ func CheckWords(t *pb.NewTask) error {
 	for _, list := range &lists {
 		for key, value := range list.labels {
 			if hasControl(key) || hasControl(value) {
-				return fault.Invalid("%s[%q] %q %s", list.field, Clip(key), Clip(value), problem)
+				return fault.Invalid("%s[%q] %q has a control character, such as a newline: remove it",
+					list.field, Clip(key), Clip(value))
 			}
 		}
 	}
@@ -310,12 +310,10 @@ func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	}
 	switch {
 	case out.Delay == 0:
-		return fault.Invalid("delay_seconds is required with unique_mode debounce: " +
-			"it sets the quiet period")
+		return fault.Invalid("delay_seconds is required with unique_mode debounce: it sets the quiet period")
 	case out.UniqueWindow != 0:
 		return fault.Invalid(
-			"unique_window_seconds cannot be combined with unique_mode debounce: " +
-				"the task holds the key until it runs")
+			"unique_window_seconds cannot be combined with unique_mode debounce: the task holds the key until it runs")
 	case out.MaxWait != 0 && out.MaxWait < out.Delay:
 		return fault.Invalid("debounce_max_seconds must not be below delay_seconds")
 	}
@@ -347,11 +345,9 @@ func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.Ordered = t.GetOrdered()
 	switch {
 	case out.Ordered && out.SingletonKey == "":
-		return fault.Invalid("singleton_key is required with ordered: " +
-			"it identifies the tasks that run in order")
+		return fault.Invalid("singleton_key is required with ordered: it identifies the tasks that run in order")
 	case out.Ordered && out.StickyKey != "":
-		return fault.Invalid("ordered cannot be combined with sticky_key: " +
-			"later tasks would overtake one that waits for its worker")
+		return fault.Invalid("ordered cannot be combined with sticky_key: later tasks would overtake one that waits for its worker")
 	}
 
 	out.Require, err = Labels("require", t.GetRequire())
@@ -376,8 +372,8 @@ func setDependencies(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) (
 		return err
 	}
 	if n := len(t.GetDependsOn()) + len(t.GetDependencies()); n > MaxParents {
-		return fault.Invalid("dependencies and depends_on have %d tasks, but may have at most %d: "+
-			"use a batch to wait for more", n, MaxParents)
+		return fault.Invalid("dependencies and depends_on have %d tasks, but may have at most %d: use a batch to wait for more",
+			n, MaxParents)
 	}
 
 	switch t.GetOnParentFailure() {
@@ -456,8 +452,8 @@ func parentByRef(i int, ref string, refs map[string]uint32) (uint32, error) {
 	}
 	position := refs[ref]
 	if position == 0 {
-		return 0, fault.Invalid("dependencies[%d].ref %q is not a task in the graph: "+
-			"use a ref from the graph, or task_id for an existing task", i, Clip(ref))
+		return 0, fault.Invalid("dependencies[%d].ref %q is not a task in the graph: use a ref from the graph, or task_id for an existing task",
+			i, Clip(ref))
 	}
 	return position, nil
 }

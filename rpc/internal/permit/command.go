@@ -241,8 +241,7 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	option := linkingOption(t)
 	if option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
 		return fault.New(codes.PermissionDenied, "denied",
-			"%s may not use %s in queue %q: "+
-				"that involves other tasks, and requires the producer role",
+			"%s may not use %s in queue %q: that involves other tasks, and requires the producer role",
 			p.Caller, option, t.Queue)
 	}
 	return p.queuesOf(t)
