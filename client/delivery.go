@@ -20,8 +20,9 @@ const (
 	maxBatchTasks = 2_000
 	maxBatchBytes = 1 << 20
 
-	// A batch that is about an eighth full is sent even while others are in flight. A smaller
-	// one waits and grows, because two small requests only wait for each other's write (ADR 6).
+	// A batch that is about an eighth full is sent even while others are in flight. A smaller one
+	// usually waits and grows, because two small requests would wait for each other's write (ADR
+	// 6).
 	largeBatchTasks = 256
 	largeBatchBytes = 128 << 10
 

@@ -53,7 +53,6 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	committed := time.Now()
 
 	for _, entry := range logs {
-		// After a restart, raft replays entries that the state file may already include.
 		alreadyApplied := entry.Index <= f.replica.applied.index.Load()
 		if f.broken || alreadyApplied {
 			continue

@@ -12,15 +12,13 @@ import (
 )
 
 const (
-	// tailEntries and tailBytes bound the entries that a leader has appended but not yet
-	// written to disk. They leave room for all that the proposer can have in flight:
-	// maxInFlight entries of MaxLargeEntryBytes, or 8 × 1.5 MiB = 12 MiB.
+	// tailEntries and tailBytes bound the entries that a leader has appended but not yet written
+	// to disk. Beyond them, raft waits for the disk.
 	tailEntries = 64
 	tailBytes   = 16 << 20
 
 	// recentEntries and recentBytes bound the written entries that stay in memory, so that
-	// replicating and applying them needs no disk read. They hold maxInFlight entries of
-	// MaxEntryBytes, or 8 × 512 KiB = 4 MiB.
+	// replicating and applying them needs no disk read.
 	recentEntries = 64
 	recentBytes   = 4 << 20
 )

@@ -16,14 +16,12 @@ import (
 // them would keep the backlog from draining, so the guard instead gives up more as memory
 // fills, starting with what is missed least.
 //
-// There is room above 100 percent because the budget is a third of the usable memory (see
-// Config.memoryBudget). A member sometimes holds two copies of the state, which would take all
-// three thirds at 150 percent. The thresholds approach that ceiling in three steps of 15. Their
-// order matters more than their exact values.
+// The budget is a third of the usable memory (see Config.memoryBudget). Growth above 100 percent
+// takes memory that is meant for requests, checkpoints and a second copy of the state. A change to
+// the thresholds must keep their order.
 const (
 	// At evictPercent, records of finished work are evicted until each kind takes at most
-	// keepPercent. There are four kinds (workflows, batches, producers and request IDs), so
-	// they keep 4 × 6 = 24 percent.
+	// keepPercent.
 	evictPercent = 75
 	keepPercent  = 6
 
@@ -56,10 +54,9 @@ const (
 	stepRefusalPercent = 145
 )
 
-// sharePercent limits the memory of worker sessions, that of fair weights, and that of holds
-// and key limits. Each needs a limit of its own, because they are accepted while memory is
-// full, so that operators can drain the backlog. Together they take at most 3 × 25 = 75 percent
-// of the budget, which leaves room for tasks.
+// sharePercent limits the memory of worker sessions, that of fair weights, and that of holds and
+// key limits. Each needs a limit of its own, because they are accepted while memory is full, so
+// that operators can drain the backlog.
 const sharePercent = 25
 
 // unsurveyedBytes is how large the state may grow before the leader must know the budgets of
@@ -197,7 +194,6 @@ func (n *Node) CrowdedByRecords() (crowded bool) {
 		return false
 	}
 
-	// sharePercent is just above the 24 percent that a complete eviction leaves.
 	n.replica.read(func(m *task.Machine) {
 		crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= cluster.percent(sharePercent)
 	})
@@ -320,9 +316,8 @@ func (g *memoryGuard) growth(command task.Command, cluster *clusterMemory) (uint
 	return uint64(tasks) * task.NewTaskFootprint, nil
 }
 
-// backfillGrowth is growth for a backfill, in which a few bytes can ask for thousands of copies
-// of a large template. It refuses more than a quarter of the budget, so a backfill that is
-// admitted just below 100 percent ends below 125.
+// backfillGrowth is growth for a backfill, in which a few bytes can ask for thousands of copies of
+// a large template. It refuses more than a quarter of the budget.
 func (g *memoryGuard) backfillGrowth(
 	c *task.BackfillSchedule, cluster *clusterMemory,
 ) (uint64, error) {

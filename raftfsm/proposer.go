@@ -22,7 +22,7 @@ const (
 	maxInFlight = setaside.MaxInFlight
 
 	// companionReserve is the number of bytes that each entry reserves for its header and
-	// companions. The dispatcher adds at most 32 companions, which take about 1 KiB.
+	// companions. A companion that does not fit fails with ErrOverloaded.
 	companionReserve = 8 << 10
 
 	// maxProposal is the largest encoded size of the commands in one proposal. From
@@ -544,7 +544,7 @@ const (
 	// separate pool, so that a single task never occupies a buffer that was sized for a batch.
 	smallEncoding = 64 << 10
 
-	// maxPooledEncoding keeps the buffer of any ordinary entry, even if append has doubled it.
+	// maxPooledEncoding is the capacity of the largest buffer that is reused.
 	maxPooledEncoding = 2 * MaxEntryBytes
 
 	// newTaskOverhead is the approximate encoded size of a new task without its payload. If it

@@ -22,8 +22,8 @@ func (s *queueService) HoldTasks(
 		return nil, err
 	}
 
-	// Once makes a retry harmless. Propose authorizes the command, and waits until this member
-	// has applied it.
+	// With a request ID, Once makes a retry harmless. Propose authorizes the command, and waits
+	// until this member has applied it.
 	once := node.Once(req.GetRequestId(), command)
 	if _, err := node.Propose(ctx, s.node, once, false /* urgent */); err != nil {
 		return nil, err

@@ -131,7 +131,7 @@ type scratch struct {
 }
 
 // scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed
-// instead of reused. One very large checkpoint thus leaves at most 16 MiB behind.
+// instead of reused.
 const scratchTasks = 128 << 10
 
 // reset empties the buffers and clears their references to the checkpoint and the transaction.
@@ -153,7 +153,7 @@ func (s *scratch) reset() {
 // garbage.
 //
 // Invariant: the state changes only in the transaction that writes the position. Staging may
-// commit the current transaction, so it comes before every other write.
+// commit the current transaction, so it comes before the checkpoint's other writes.
 type writer struct {
 	*scratch
 	logger  *slog.Logger
@@ -486,8 +486,7 @@ func recordKey(kind task.Kind, key []byte) []byte {
 // taskID is the inverse of taskKey.
 func taskID(key []byte) task.ID { return task.ID(binary.BigEndian.Uint64(key)) }
 
-// progressEvery is the number of records between calls of writer.progress. Even at a
-// millisecond per record, the watchdog would see progress about once a second.
+// progressEvery is the number of records between calls of writer.progress.
 const progressEvery = 1024
 
 // step reports progress periodically. It is called before the i-th record of a loop. It

@@ -9,11 +9,9 @@ package task
 
 // Estimated heap bytes per control, without its strings and its fair key.
 const (
-	// holdFootprint is 128 bytes for the record, and an allowance for its entries in holdTable and
-	// queue.holds.
+	// holdFootprint covers the record, and its entries in holdTable and queue.holds.
 	holdFootprint = 240
-	// keyLimitsFootprint is 32 bytes for the KeyLimits, and an allowance for the entry in
-	// queue.limitedKeys.
+	// keyLimitsFootprint covers the KeyLimits, and the entry in queue.limitedKeys.
 	keyLimitsFootprint = 48
 )
 

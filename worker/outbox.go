@@ -10,7 +10,7 @@ import (
 
 // The limits on the outcomes in one message and, separately, on its progress reports.
 const (
-	// maxMessageItems is as many outcomes as the server proposes in one command.
+	// maxMessageItems limits the length of each list.
 	maxMessageItems = 2_000
 
 	// maxMessageBytes may be exceeded by the last item. Even if that is a result of 1 MiB, both

@@ -468,8 +468,8 @@ func hasParent(t *task.NewTask, e task.Edge) bool {
 	return e.Parent != 0 && slices.Contains(t.DependsOn, e.Parent)
 }
 
-// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap
-// to allocate. Longer ones are rare, because the Go SDK's batches have at most PartTasks tasks.
+// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap to
+// allocate. Longer ones are rare.
 const (
 	minList = 32
 	maxList = 2 * PartTasks

@@ -28,8 +28,7 @@ const (
 	// cannot hold up a shutdown.
 	closingTimeout = time.Second
 
-	// keptBuffer is the largest write buffer that is kept for the next response. It equals
-	// bufio's read buffer, so an idle connection holds at most 8 KiB in the two.
+	// keptBuffer is the largest write buffer that is kept for the next response.
 	keptBuffer = 4 << 10
 )
 

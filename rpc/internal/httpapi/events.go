@@ -22,8 +22,7 @@ import (
 // sseJSON encodes an event on a single line, because a newline would end its data field.
 var sseJSON = protojson.MarshalOptions{UseProtoNames: true}
 
-// sseRetry is how long a browser waits before it reconnects. It is short because a member keeps
-// only its recent events, from which the browser must resume.
+// sseRetry is how long a browser waits before it reconnects.
 const sseRetry = time.Second
 
 // serveEvents handles GET /v1/events, which serves Watch as server-sent events.

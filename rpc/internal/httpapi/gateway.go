@@ -96,7 +96,7 @@ func (s *Server) handle(
 		return nil, err
 	}
 
-	// A short request skips the connection, which serves about 30% more enqueues (ADR 22).
+	// A short request calls its handler directly, which is faster (ADR 22).
 	if !members.IsLong(route.method, request) {
 		ctx = metadata.NewIncomingContext(ctx, metadataOf(r))
 		return s.cfg.Direct(ctx, route.method, request)
