@@ -13,6 +13,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// The producer collects the tasks of concurrent calls into batches. This file sends one batch, and
+// retries until each task has a receipt.
+//
+// A request must be applied at most once, however often it is sent. It therefore carries either a
+// request ID, or the ID of a producer session and a sequence number in that session. If the
+// servers have forgotten the session of a request that may have been applied, its callers get
+// ErrUnknownOutcome.
+
 // The limits of one request.
 const (
 	// maxBatchTasks and maxBatchBytes are a fifth of the 10,000 tasks and a quarter of the 4
@@ -21,8 +29,7 @@ const (
 	maxBatchBytes = 1 << 20
 
 	// A batch that is about an eighth full is sent even while others are in flight. A smaller one
-	// usually waits and grows, because two small requests would wait for each other's write (ADR
-	// 6).
+	// usually waits and grows, because small requests only delay each other (ADR 6).
 	largeBatchTasks = 256
 	largeBatchBytes = 128 << 10
 

@@ -14,20 +14,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fsm applies the log to the state machine. raft calls it from a single goroutine.
+// fsm applies the log to the state machine. raft calls it from a single goroutine, on every
+// member. On the member that proposed an entry, it also delivers the results to the callers that
+// wait in the entry's batch; see proposer.
 //
 // Invariant: entries are applied in order, each at most once, and only when they are on this
 // member's disk.
 type fsm struct {
-	replica     *replica
+	replica     *replica // the state machine and its log position
 	proposer    *proposer
 	checkpoints *checkpointer
-	snapshots   *snapshots
-	leadership  *leadership
+	snapshots   *snapshots  // receives state files from the leader
+	leadership  *leadership // the components that run only on the leader
 	store       *store.Store
 	log         *raftLog
-	payloads    *hydrator
-	fatal       *fatal
+	payloads    *hydrator // reads evicted data of leased tasks from disk
+	fatal       *fatal    // stops the node
 	logger      *slog.Logger
 	metrics     *metrics
 

@@ -19,6 +19,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file turns an Enqueue request into commands, and their results into one result per task.
+//
+// A client makes retries safe with either a request ID, or a producer ID and a sequence number.
+// The state machine records the results under that identity, and replays them for a retry.
+//
+//   - A part is a run of the request's tasks that fits in one log entry. Each part is one command
+//     with its own recorded result, so a request is not atomic.
+//   - A round is one proposal of a part. Another is needed if a task depends on a parent that has
+//     finished, because the state machine cannot read the history; see completePart.
+//   - The remainder of a replayed part is the tasks that were refused by a full or draining queue,
+//     or by a quota. A retry with a request ID tries these again.
+//   - A digest is the client's checksum of its input. It reveals that a request ID is being reused
+//     for other tasks.
+
 // maxRounds limits how often a command is proposed when the state that it was built from keeps
 // changing, for example because parents finish. Usually the second round succeeds. Each further
 // one means that the state has changed again between a read and the proposal.

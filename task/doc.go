@@ -31,7 +31,20 @@
 //   - Observation, which does not affect the state: events, tallies of activity and search.
 //   - Time: the state time never decreases, except in a rewind, which corrects the stored times.
 //
-// Live tasks keep their frequently used fields in a slab, and their rare fields and payloads in an arena.
+// # A task in memory
+//
+// A task is live until it finishes or is deleted. Most functions take it as a slot, its position
+// in the slab of tasks, and the record at that position. To keep a backlog small, its fields are
+// in four parts:
+//
+//   - The record has the fields that every task needs.
+//   - The shape has those that many tasks share, such as the queue and kind.
+//   - The extra is added for a lease, a deadline or a dead letter. slab.extra reads it, and
+//     slab.extend returns it for writing.
+//   - The cold fields are the rare ones. Like payloads, they are bytes in an arena, so coldOf
+//     decodes a copy that setCold must store again.
+//
+// Machine.touch must precede every change, so that the task is saved and hashed again.
 //
 // # Shared mechanisms
 //

@@ -9,9 +9,13 @@ import (
 // This file creates tasks. Enqueue.apply deduplicates a retried request, acceptFor decides whether
 // each task may be created, and create builds it. Schedules, workflows, batches and durable steps
 // also create their tasks through acceptFor.
+//
+// "A task in memory" in doc.go defines slot, record, shape, extra and cold.
 
 // castagnoli is the table of CRC-32C, the checksum of payloads and journal values.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Enqueue implements Command.
 
 func (*Enqueue) opcode() opcode      { return opEnqueue }
 func (c *Enqueue) creates() creation { return creation{tasks: len(c.Tasks)} }

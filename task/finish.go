@@ -8,6 +8,20 @@ import (
 
 // This file ends attempts, by a worker's outcome or by a timeout, and computes the backoff before
 // the next one. It also records the progress that a running attempt reports.
+//
+// finishOne checks the lease's token, and applyOutcome makes the transition. Apart from the
+// exceptions in finishOne and complete:
+//
+//   - A completion moves the task to the history.
+//   - A failure or timeout uses an attempt. The task runs again after its backoff, or becomes a
+//     dead letter if the failure is permanent or no attempt is left.
+//   - A snooze, release or suspension ends the lease without using an attempt.
+//   - A crash or lost lease counts toward a separate limit; see isolation.go.
+//
+// "A task in memory" in doc.go defines slot, record, shape, extra and cold. transition.go explains
+// leave and transit.
+
+// Finish implements Command.
 
 func (*Finish) opcode() opcode    { return opFinish }
 func (*Finish) creates() creation { return creation{} }
@@ -354,6 +368,8 @@ func mix(x uint64) uint64 {
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
+
+// Progress implements Command.
 
 func (*Progress) opcode() opcode              { return opProgress }
 func (*Progress) level() uint32               { return BaseLevel }

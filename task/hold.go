@@ -6,9 +6,14 @@ import (
 	"strings"
 )
 
-// A hold closes one level of the ready tree: the shares of a fair key, the classes of a kind, or
-// the queue. The tasks stay in their lanes, so they keep their order and add no cost to the
-// dispatch of other tasks.
+// A hold stops the leasing of a queue's tasks: all of them, those of one kind, or those of one
+// fair key, such as a customer. An operator places it with HoldTasks, or a handler with a snooze.
+// It lasts until a given time or until it is lifted. Running tasks continue, and enqueues are
+// still accepted.
+//
+// It closes one level of the ready tree (ready_tree.go): the shares of a fair key, the classes of
+// a kind, or the queue. The tasks stay in their lanes, so they keep their order and add no cost to
+// the dispatch of other tasks.
 
 // Limits of holds.
 const (

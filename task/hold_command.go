@@ -25,6 +25,8 @@ type LiftHold struct {
 // KeyHold makes a snooze hold the fair key of its task; see Outcome.Hold.
 type KeyHold struct{ Reason string }
 
+// HoldTasks implements Command.
+
 func (*HoldTasks) opcode() opcode      { return opHoldTasks }
 func (*HoldTasks) level() uint32       { return LevelHolds }
 func (*HoldTasks) creates() creation   { return creation{} }
@@ -91,6 +93,8 @@ func (o *Outcome) holdKey(m *Machine, rec *record) {
 	requested.Task = rec.id
 	m.holds.place(m, m.queueOf(rec), requested)
 }
+
+// LiftHold implements Command.
 
 func (*LiftHold) opcode() opcode    { return opLiftHold }
 func (*LiftHold) level() uint32     { return LevelHolds }

@@ -75,6 +75,8 @@ func (t *fairKey) rate(queue *queue) Rate {
 	return queue.settings.KeyRate
 }
 
+// SetKeyLimits implements Command.
+
 func (*SetKeyLimits) opcode() opcode      { return opSetKeyLimits }
 func (*SetKeyLimits) level() uint32       { return LevelHolds }
 func (*SetKeyLimits) creates() creation   { return creation{} }

@@ -10,8 +10,12 @@ import (
 // of the session's queues, bestLane chooses a priority, and the ready tree supplies the best lane
 // of that priority. The task at the head of that lane is leased.
 //
-// ready_tree.go describes the stages, classes, shares and lanes. Nodes of the tree are referred to
-// by number, and 0 means none.
+// The ready tree (ready_tree.go) groups pending tasks into stages, classes, shares and lanes. Its
+// nodes are referred to by number, and 0 means none. A task's risk classifies it by its worker
+// deaths and lost leases (isolation.go), and begun tasks may overtake others (begun_first.go). "A
+// task in memory" in doc.go defines slot, record, shape, extra and cold.
+
+// Lease implements Command.
 
 func (*Lease) opcode() opcode    { return opLease }
 func (*Lease) level() uint32     { return BaseLevel }

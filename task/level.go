@@ -2,8 +2,13 @@ package task
 
 import "github.com/rowlock/rowlock/internal/base/protocol"
 
-// This file names what each feature level allows. Code compares the cluster's level with one of
-// these gates, never with a number.
+// Members are upgraded one at a time, but must all apply the log identically. A new version
+// therefore keeps its new behavior off until the cluster's feature level, a number in the
+// replicated state, allows it. The leader proposes RaiseFeatureLevel once every member supports
+// the new level. From then on, a version that does not support it cannot apply the log.
+//
+// Each change has a gate: a constant in this file with the level that enables it. Code compares
+// the cluster's level with a gate, never with a number.
 //
 // A released level is frozen: its gates, and the branches for lower levels, remain because old logs
 // replay through them.

@@ -14,6 +14,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file converts the API's new tasks to those of the state machine. It checks what needs no
+// state, before anything is proposed. Errors name the API's fields. The first argument of checks
+// such as CheckLength is a prefix for that name, which is empty for a task's own fields.
+
 // defaultPriority is the priority of a task that does not set one. It is in the middle of the
 // range from 0 to 9, so that other tasks can go before or after it.
 const defaultPriority = 5

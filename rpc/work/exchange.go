@@ -11,6 +11,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// Exchange is the unary counterpart of the Work stream. In one request, a worker reports which
+// attempts have started and ended, and asks for more tasks. The last outcomes and the new leases
+// share a log entry.
+
 // Exchange records starts and outcomes, and leases more tasks. Authorizing the session is
 // enough, because every outcome is bound to it.
 func (s *Service) Exchange(
