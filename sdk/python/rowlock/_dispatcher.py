@@ -23,15 +23,40 @@ from rowlock.running import now
 log = logging.getLogger("rowlock.worker")
 
 # Times are in seconds.
+
+# How often timeouts are checked, which is also their precision. An idle worker wakes 20 times a second.
 TICK = 0.05
-STOP_WAIT = 5.0  # for handlers that were told to stop after the grace period
-CLEANUP_WAIT = 2.0  # the end of that wait, for the `finally` blocks of handlers that had to be interrupted
-MIN_PATIENCE = 0.5  # for an exception to reach a stuck handler, however short the stop timeout is
-STALL = 3.0  # a loop that was blocked this long may have lost the leases it had not started
-MIN_REVIEW = 0.002  # until the prefetched tasks are checked again
-SNOOZE = 1.0  # for a task that cannot start here yet
-LINGER = 0.01  # longest time that outcomes wait for a larger batch while enough tasks are prefetched
-MAX_SUSPECTS = 1000  # remembered IDs of tasks that need a process of their own
+
+# How long handlers have to return once the grace period is over, as in the Go worker. Those that
+# ignore the request for 3 s are interrupted, which leaves CLEANUP_WAIT for their `finally` blocks.
+STOP_WAIT = 5.0
+CLEANUP_WAIT = 2.0
+
+# The least time for an exception to reach a stuck handler, however short the stop timeout is.
+# The handler's thread must run to receive it, so this cannot be 0.
+MIN_PATIENCE = 0.5
+
+# A loop that was blocked this long may have lost the leases that it had not started. It is a tenth
+# of the default session TTL: a false alarm only releases tasks, but a missed one runs them twice.
+STALL = 3.0
+
+# The least time between two reviews of the prefetched tasks. A task's patience can approach 0
+# without running out, and the loop would then spin.
+MIN_REVIEW = 0.002
+
+# The delay of a task that cannot start here yet. If it were released, it would come straight back.
+SNOOZE = 1.0
+
+# The longest time that outcomes wait for a larger batch. They wait only while over half of the
+# prefetch is queued, and that is work for half of `_pace.WINDOW`.
+LINGER = 0.01
+
+# Bounds the memory for the IDs of tasks that need a process of their own. A task that is forgotten
+# may share a process again.
+MAX_SUSPECTS = 1000
+
+# Bounds the length of a log line that lists tasks.
+MAX_LOGGED_TASKS = 16
 
 LOST_CONTACT = "the worker lost contact with the servers, and stopped the handler"
 
@@ -102,33 +127,62 @@ class Executor(Protocol):
 
 
 class Dispatcher:
-    """Connects sessions to an executor. `stop_requests` returns 0 to keep running, 1 to stop, and more to skip the grace period."""
+    """Connects sessions to an executor. Its state belongs to the loop's thread.
+
+    `stop_requests` returns 0 to keep running, 1 to stop, and more to skip the grace period.
+
+    Invariants:
+    - A lease is in at most one of `_queued`, `_blocked` and `_running`. One that finishes while it
+      waits stays in place, and `_try_start` drops it.
+    - No attempt starts while `_running` has another attempt of its task.
+    - A lease gets at most one outcome, because all outcomes pass through `_send`.
+    - Once `_stopping` is set, it stays set, and no task starts.
+    """
 
     def __init__(
-        self, client: Client, settings: Settings, loop: Loop, executor: Executor,
-        stop_requests: Callable[[], int], helper: HeartbeatProcess | None = None,
-    ) -> None:  # fmt: skip
-        self.drained = self.reached_max_tasks = False
-        self._client, self._settings, self._loop, self._executor = client, settings, loop, executor
-        self._stop_requests, self._helper = stop_requests, helper
+        self,
+        client: Client,
+        settings: Settings,
+        loop: Loop,
+        executor: Executor,
+        stop_requests: Callable[[], int],
+        helper: HeartbeatProcess | None = None,
+    ) -> None:
+        self._client = client
+        self._settings = settings
+        self._loop = loop
+        self._executor = executor
+        self._stop_requests = stop_requests
+        self._helper = helper
         self._sessions: list[Session] = []  # the last one leases tasks
-        self._queued: deque[Lease] = deque()  # waiting for a slot
+        self._search: threading.Thread | None = None  # for tasks that wait under plain names
+
+        # The leases, from their arrival until their outcomes are passed to their sessions.
+        self._queued: deque[Lease] = deque()  # waiting for a slot, oldest first
         self._blocked: list[Lease] = []  # waiting for an earlier attempt to end, or for a process of their own
         self._running: dict[str, Lease] = {}  # by task ID, including stuck handlers
         self._outcomes: defaultdict[Session, list[tuple[Lease, Message]]] = defaultdict(list)
-        self._suspects: dict[str, None] = {}
-        self._started = 0
+
+        self._suspects: dict[str, None] = {}  # IDs of tasks that need a process of their own, oldest first
+        self._started = 0  # the attempts that count toward `max_tasks`
+
         self._review_at = math.inf  # when a prefetched task may be overdue
         self._ticked_at = now()
-        self._stalled_at = 0.0
+        self._stalled_at = 0.0  # when the last stall ended
         self._updated_at = 0.0  # when the sessions last received outcomes
+
+        # Whether the worker stops, and why.
         self._stopping = False
         self._error: Exception | None = None
-        self._search: threading.Thread | None = None  # for tasks that wait under plain names
+        self.drained = False
+        self.reached_max_tasks = False
+
         executor.attach(self)
+
         # Without a second process, starts are reported when tasks are leased, so none may wait.
-        prefetches = settings.prefetch and (executor.supervised or helper is not None)
-        self._pace = Pace(executor.slots(), None if prefetches else 0)
+        has_second_process = executor.supervised or helper is not None
+        prefetches = settings.prefetch and has_second_process
+        self._pace = Pace(executor.slots(), fixed=None if prefetches else 0)
 
     def run(self) -> None:
         """Run tasks until the worker stops."""
@@ -153,30 +207,53 @@ class Dispatcher:
     def _open_session(self) -> None:
         self._sessions = [s for s in self._sessions if not s.closed]
         session = Session(
-            self._client, self._settings.info, self._loop, self,
-            until_empty=self._settings.until_empty, supervised=self._executor.supervised, helper=self._helper,
-        )  # fmt: skip
+            self._client,
+            self._settings.info,
+            self._loop,
+            self,
+            until_empty=self._settings.until_empty,
+            supervised=self._executor.supervised,
+            helper=self._helper,
+        )
         self._sessions.append(session)
 
+    # Shutdown
+
     def _shut_down(self) -> None:
+        """Wait for the handlers, then ask them to stop, and then interrupt them."""
         self._stopping = True
         for session in self._sessions:
             session.stop_leasing()
-        if active := self._active():
+
+        active = self._active()
+        if active:
             log.info("stopping: waiting for %d running tasks", len(active))
-        deadline = math.inf
-        while self._busy() and now() < deadline and self._stop_requests() < 2:
-            if deadline == math.inf and (not self.drained or self._stop_requests()):  # a drain has no time limit
-                deadline = now() + self._settings.grace_period
-            self._step()
+        self._wait_for_grace_period()
+
         for lease in self._active():
             self._request_stop(lease, "shutdown")
         self._wait_while_busy(STOP_WAIT - CLEANUP_WAIT)
+
         for lease in self._active():
             self._executor.force(lease)
         self._wait_while_busy(CLEANUP_WAIT)
-        if active := self._active():
-            log.warning("handlers did not stop, so other workers will run %s", ", ".join(map(str, active[:16])))
+
+        active = self._active()
+        if active:
+            names = ", ".join(str(lease) for lease in active[:MAX_LOGGED_TASKS])
+            log.warning("handlers did not stop, so other workers will run %s", names)
+
+    def _wait_for_grace_period(self) -> None:
+        """Let the handlers finish. A drain has no time limit until the worker is also asked to stop."""
+        deadline = math.inf
+        while self._busy() and now() < deadline:
+            requests = self._stop_requests()
+            if requests > 1:
+                return
+            is_limited = requests > 0 or not self.drained
+            if is_limited and deadline == math.inf:
+                deadline = now() + self._settings.grace_period
+            self._step()
 
     def _wait_while_busy(self, limit: float) -> None:
         self._executor.flush()
@@ -188,50 +265,88 @@ class Dispatcher:
         return [lease for lease in self._running.values() if not lease.stuck]
 
     def _busy(self) -> bool:
-        awaited = any(not lease.stuck or now() < lease.cleanup_ends for lease in self._running.values())
-        waiting = self._queued or self._blocked
-        return bool(awaited or waiting or self._outcomes or any(s.undelivered or s.has_unseen for s in self._sessions))
+        """Report whether a stopping worker has anything left to wait for."""
+        if self._queued or self._blocked or self._outcomes:
+            return True
+        for lease in self._running.values():
+            is_awaited = not lease.stuck or now() < lease.cleanup_ends
+            if is_awaited:
+                return True
+        return any(session.undelivered or session.has_unseen for session in self._sessions)
+
+    # The loop
 
     def _step(self) -> None:
+        """Handle events and timers, start tasks, and pass outcomes to the sessions."""
+        longest_wait = LINGER if self._outcomes else TICK
         until_review = max(self._review_at - now(), 0.0)
-        self._loop.run_once(min(LINGER if self._outcomes else TICK, until_review))
-        if (time := now()) - self._ticked_at >= TICK:
+        self._loop.run_once(min(longest_wait, until_review))
+
+        time = now()
+        if time - self._ticked_at >= TICK:
             self._tick(time)
         if time >= self._review_at:
             self._return_overdue(time)
+
         self._dispatch(time)
         if self._helper is not None:
             self._helper.flush()  # it must know a lease before the handler can crash this process
         self._executor.flush()
+
+        self._update_sessions(time)
+
+    def _update_sessions(self, time: float) -> None:
+        """Hand over the outcomes and ask for more tasks, unless that can wait for a larger batch."""
         prefetch = self._pace.prefetch()
-        if 0 < prefetch < 2 * len(self._queued) and time - self._updated_at < LINGER:
+        has_enough_tasks = prefetch > 0 and len(self._queued) > prefetch / 2
+        if has_enough_tasks and time - self._updated_at < LINGER:
             return
         self._updated_at = time
-        current = self._sessions[-1]
+
+        if self._has_run_max_tasks():
+            self.reached_max_tasks = True
+            self._stopping = True
+
         room = self._executor.room()
-        current.update(self._outcomes.pop(current, []), self._wanted(room + prefetch), self._wanted(room))
+        wanted = self._wanted(room + prefetch)
+        startable = self._wanted(room)
+        current = self._sessions[-1]
+        outcomes = self._outcomes.pop(current, [])
+        current.update(outcomes, wanted, startable)
+
         while self._outcomes:
-            session, outcomes = self._outcomes.popitem()
-            session.update(outcomes)
+            retired, outcomes = self._outcomes.popitem()
+            retired.update(outcomes)
+
+    def _has_run_max_tasks(self) -> bool:
+        limit = self._settings.max_tasks
+        if not limit or self._started < limit:
+            return False
+        return not self._blocked and not self._active()
 
     def _wanted(self, room: int) -> int:
-        if limit := self._settings.max_tasks:
-            room = min(room, limit - self._started - len(self._blocked))
-            if self._started >= limit and not self._blocked and not self._active():
-                self.reached_max_tasks = self._stopping = True
+        """Return how many more tasks to lease to fill `room`. It is negative if too many are queued."""
+        limit = self._settings.max_tasks
+        if limit:
+            remaining = limit - self._started - len(self._blocked)
+            room = min(room, remaining)
         return room - len(self._queued)
 
     def _tick(self, time: float) -> None:
-        elapsed, self._ticked_at = time - self._ticked_at, time
-        if elapsed > STALL:
+        """Detect stalls, timeouts and stuck handlers."""
+        if time - self._ticked_at > STALL:
             self._stalled_at = time
+        self._ticked_at = time
+
         for lease in self._active():
             if time >= lease.deadline:
-                lease.deadline = math.inf
+                lease.deadline = math.inf  # it times out only once
                 self._request_stop(lease, "timeout")
             elif time >= lease.stuck_at:
                 self._abandon(lease)
         self._executor.tick(self._stopping)
+
+    # Starting tasks
 
     def _return_overdue(self, time: float) -> None:
         """Return the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order."""
@@ -241,7 +356,8 @@ class Dispatcher:
         for position in range(len(self._queued)):
             lease = self._queued.popleft()
             is_overdue = position >= free_slots and self._pace.patience(lease, time) <= 0
-            if is_overdue or (returned and lease.can_undo):
+            would_overtake = returned and lease.can_undo
+            if is_overdue or would_overtake:
                 returned = True
                 self._pace.reset()
                 self._release(lease)
@@ -249,44 +365,82 @@ class Dispatcher:
                 self._enqueue(lease, time)
 
     def _enqueue(self, lease: Lease, time: float) -> None:
+        """Make a lease wait for a slot, and schedule its review."""
         self._queued.append(lease)
         wait = max(self._pace.patience(lease, time), MIN_REVIEW)
         self._review_at = min(self._review_at, time + wait)
 
     def _dispatch(self, time: float) -> None:
-        blocked, self._blocked = self._blocked, []
+        """Fill the free slots, with blocked tasks first. A stopping worker releases all that wait."""
+        blocked = self._blocked
+        self._blocked = []
         for lease in blocked:
             self._try_start(lease, time)
+
         room = self._executor.room()
         while self._queued and (room > 0 or self._stopping):
-            room -= self._try_start(self._queued.popleft(), time)
+            lease = self._queued.popleft()
+            started = self._try_start(lease, time)
+            if started:
+                room -= 1
 
     def _try_start(self, lease: Lease, time: float) -> bool:
+        """Start a task and return True. Otherwise, the lease ends up finished or blocked."""
         if lease.finished:
             return False
         earlier = self._running.get(lease.task_id)
-        # A cluster that starts from copied directories issues tokens again. A released task returns with another one.
-        if (holder := self._executor.holder(lease.token)) is not None:
+
+        # A cluster that starts from copied directories issues tokens again.
+        # A released task returns with another one.
+        holder = self._executor.holder(lease.token)
+        if holder is not None:
             self.on_revoked(holder, "lease_lost")
             lease.reissued = True
-        if lease.reissued or self._stopping or lease.requested_at < self._stalled_at:
+
+        may_be_lost = lease.requested_at < self._stalled_at
+        if lease.reissued or may_be_lost or self._stopping:
             self._release(lease)
-        elif earlier is None and self._executor.start(lease):
-            self._running[lease.task_id] = lease
-            self._started += 1
-            self._pace.start(lease, time)
-            lease.dispatched = True
-            lease.session.mark_started(lease)
-            return True
-        elif earlier and not self._executor.supervised and time > earlier.stuck_at + self._settings.grace_period + STOP_WAIT:
-            error = RuntimeError(f"an earlier attempt is still running on {self._settings.info['worker_id']} and cannot be stopped")
-            self._executor.report(lease, error, serious=False)
-            self._finish(lease, failed={"message": str(error)})
-        elif time - lease.received_at > lease.timeout / 10:
+            return False
+
+        if earlier is not None:
+            self._wait_behind(earlier, lease, time)
+            return False
+
+        started = self._executor.start(lease)
+        if not started:
+            self._block(lease, time)
+            return False
+
+        self._running[lease.task_id] = lease
+        self._started += 1
+        self._pace.start(lease, time)
+        lease.dispatched = True
+        lease.session.mark_started(lease)
+        return True
+
+    def _wait_behind(self, earlier: Lease, lease: Lease, time: float) -> None:
+        """Block a lease until the task's earlier attempt ends, or fail it if that attempt cannot be stopped."""
+        # A supervisor can kill the handler. Without one, it gets as long as in a shutdown.
+        give_up_at = earlier.stuck_at + self._settings.grace_period + STOP_WAIT
+        if self._executor.supervised or time <= give_up_at:
+            self._block(lease, time)
+            return
+
+        worker_id = self._settings.info["worker_id"]
+        error = RuntimeError(f"an earlier attempt is still running on {worker_id} and cannot be stopped")
+        self._executor.report(lease, error, serious=False)
+        self._finish(lease, failed={"message": str(error)})
+
+    def _block(self, lease: Lease, time: float) -> None:
+        """Keep a lease for the next dispatch, or snooze its task if it has waited too long."""
+        # The timeout runs from the lease, and nine tenths of it are reserved for the handler.
+        waited = time - lease.received_at
+        if waited > lease.timeout / 10:
             self._finish(lease, snoozed_seconds=SNOOZE)
         else:
             self._blocked.append(lease)
-        return False
+
+    # Ending tasks
 
     def _release(self, lease: Lease) -> None:
         if lease.can_undo:
@@ -298,28 +452,42 @@ class Dispatcher:
         self._send(lease, lease.outcome(**result))
 
     def _send(self, lease: Lease, outcome: Message) -> None:
-        if not lease.finished:
-            lease.finished = True
-            if lease.given_up and "completed" not in outcome:
-                self._outcomes[lease.session].append((lease, lease.outcome(crashed=LOST_CONTACT)))
-            # A lease that seemed lost may still exist if the servers were unreachable, so a completion is worth sending.
-            elif lease.cause != "cancelled" and (lease.cause != "lease_lost" or "completed" in outcome):
-                self._outcomes[lease.session].append((lease, outcome))
+        """Decide a lease's outcome, unless it has one, and queue it if the servers may accept it."""
+        if lease.finished:
+            return
+        lease.finished = True
+
+        completed = "completed" in outcome
+        if lease.given_up and not completed:
+            outcome = lease.outcome(crashed=LOST_CONTACT)
+        elif lease.cause == "cancelled":
+            return
+        elif lease.cause == "lease_lost" and not completed:
+            # A completion is worth sending: the lease may still exist if the servers were only unreachable.
+            return
+        self._outcomes[lease.session].append((lease, outcome))
 
     def _request_stop(self, lease: Lease, cause: str) -> None:
+        """Ask a handler to stop. The first cause stays, but a later one can shorten the handler's time."""
         if not lease.cause:
             lease.cause = cause
             self._executor.stop(lease)
+
         if cause in ("timeout", "lease_lost"):  # another attempt may start elsewhere
-            lease.stuck_at = min(lease.stuck_at, now() + self._settings.stop_timeout)
+            patience = self._settings.stop_timeout
         elif cause == "cancelled":
-            lease.stuck_at = min(lease.stuck_at, now() + max(self._settings.stop_timeout, self._settings.grace_period))
+            patience = max(self._settings.stop_timeout, self._settings.grace_period)
+        else:
+            return  # a shutdown has its own deadlines
+        lease.stuck_at = min(lease.stuck_at, now() + patience)
 
     def _abandon(self, lease: Lease) -> None:
+        """Fail the attempt of a handler that has ignored the request to stop, and free its slot."""
         patience = min(self._settings.stop_timeout, self._settings.cleanup_timeout)
-        lease.stuck, lease.cleanup_ends = True, now() + max(patience, MIN_PATIENCE)
-        problem = {"cancelled": "the task was cancelled", "lease_lost": "the lease was lost"}.get(lease.cause)
-        problem = f"{problem or f'the attempt timed out after {lease.timeout:g} s'} and the handler did not stop"
+        lease.stuck = True
+        lease.cleanup_ends = now() + max(patience, MIN_PATIENCE)
+
+        problem = f"{_describe_cause(lease)} and the handler did not stop"
         self._executor.abandon(lease, problem)
         self._pace.finish(lease, now())
         self._finish(lease, failed={"message": problem})
@@ -329,14 +497,16 @@ class Dispatcher:
     def on_outcome(self, lease: Lease, outcome: Message) -> None:
         """Handle the end of a handler. A `Runner` adds its duration to the outcome, as `took`."""
         self.detach(lease)
-        self._pace.finish(lease, now(), outcome.pop("took", None))
+        took = outcome.pop("took", None)
+        self._pace.finish(lease, now(), took)
         self._send(lease, outcome)
         if "hold_key" in outcome:
             self._release_key(lease.key)
 
     def _release_key(self, key: tuple[str, str]) -> None:
         """Release the prefetched tasks of a key that is now held. The servers do not revoke their leases."""
-        queued, self._queued = self._queued, deque()
+        queued = self._queued
+        self._queued = deque()
         for lease in queued:
             if lease.key == key:
                 self._release(lease)
@@ -354,12 +524,14 @@ class Dispatcher:
 
     def on_killed(self, leases: list[Lease]) -> None:
         """Handle tasks whose process the worker killed. Those that were not the reason keep their attempt."""
-        shared = not all(lease.cause for lease in leases)
+        has_bystanders = any(not lease.cause for lease in leases)
         for lease in leases:
-            if shared and (lease.stuck or lease.message.get("redelivered")):
+            may_recur = lease.stuck or lease.message.get("redelivered")
+            if has_bystanders and may_recur:
                 self._suspect(lease)  # so that the same tasks do not meet again
+
             if lease.cause == "timeout" and not lease.stuck:
-                error = TimeoutError(f"the attempt timed out after {lease.timeout:g} s")
+                error = TimeoutError(_describe_cause(lease))
                 self._executor.report(lease, error, serious=False)
                 self.on_outcome(lease, lease.outcome(failed={"message": str(error)}))
             else:
@@ -368,32 +540,50 @@ class Dispatcher:
     def on_crashed(self, leases: list[Lease], problem: str) -> None:
         """Handle tasks whose process died. A task is blamed only if it ran alone; otherwise each runs again in isolation."""
         if len(leases) == 1 and not leases[0].stuck:
-            self._executor.report(leases[0], ChildProcessError(problem), serious=True)
-            self.on_outcome(leases[0], leases[0].outcome(crashed=problem))
+            culprit = leases[0]
+            self._executor.report(culprit, ChildProcessError(problem), serious=True)
+            self.on_outcome(culprit, culprit.outcome(crashed=problem))
             return
-        self.on_killed([lease for lease in leases if lease.cause])
+
+        asked_to_stop = [lease for lease in leases if lease.cause]
+        self.on_killed(asked_to_stop)
         for lease in leases:
             if not lease.cause:
-                del self._running[lease.task_id]
-                self._started -= 1
-                self._pace.finish(lease, now())
-                lease.isolate = True
-                lease.message |= {"journal": {"more": True}, "restarted": True}  # the handler may have recorded steps
-                self._blocked.append(lease)
-                self._suspect(lease)  # in case it is snoozed and leased again
+                self._restart_isolated(lease)
+
+    def _restart_isolated(self, lease: Lease) -> None:
+        """Undo the start of an attempt, and let it wait for a process of its own."""
+        del self._running[lease.task_id]
+        self._started -= 1
+        self._pace.finish(lease, now())
+
+        lease.isolate = True
+        lease.message["journal"] = {"more": True}  # the handler may have recorded steps
+        lease.message["restarted"] = True
+        self._blocked.append(lease)
+        self._suspect(lease)  # in case it is snoozed and leased again
 
     def _suspect(self, lease: Lease) -> None:
+        """Give the task's later leases a process of their own."""
         self._suspects[lease.task_id] = None
         if len(self._suspects) > MAX_SUSPECTS:
-            del self._suspects[next(iter(self._suspects))]
+            oldest = next(iter(self._suspects))
+            del self._suspects[oldest]
 
     # Events of the sessions: see `Listener`
 
     def on_open(self) -> None:
         self._executor.announce()
-        if self._search is None and (names := self._settings.plain_names):
-            arguments = self._client.pages, [q["queue"] for q in self._settings.info["queues"]], names
-            self._search = threading.Thread(target=_kinds.warn_of_waiting, args=arguments, name="rowlock-search", daemon=True)
+
+        names = self._settings.plain_names
+        if names and self._search is None:
+            queues = [entry["queue"] for entry in self._settings.info["queues"]]
+            self._search = threading.Thread(
+                target=_kinds.warn_of_waiting,
+                args=(self._client.pages, queues, names),
+                name="rowlock-search",
+                daemon=True,
+            )
             self._search.start()
 
     def on_leases(self, session: Session, leases: list[Lease]) -> None:
@@ -401,13 +591,15 @@ class Dispatcher:
         time = now()
         handler_time = self._pace.handler_time(time)
         for lease in leases:
-            lease.isolate |= lease.task_id in self._suspects
+            if lease.task_id in self._suspects:
+                lease.isolate = True
             lease.handler_time = handler_time
             self._enqueue(lease, time)
 
     def on_lost_contact(self, lease: Lease) -> None:
         if self._running.get(lease.task_id) is lease:
-            lease.given_up |= not lease.finished
+            if not lease.finished:
+                lease.given_up = True
             self._request_stop(lease, "lease_lost")
         else:
             self._release(lease)
@@ -426,11 +618,11 @@ class Dispatcher:
 
     def on_refused(self, lease: Lease, outcome: Message, error: errors.RowlockError) -> None:
         if is_unacceptable(error):
-            self._executor.report(lease, errors.InvalidError(f"the outcome was refused: {error}"), serious=True)
+            invalid = errors.InvalidError(f"the outcome was refused: {error}")
+            self._executor.report(lease, invalid, serious=True)
         elif lease.cause == "timeout" and "completed" in outcome:
-            self._executor.report(
-                lease, TimeoutError(f"the handler returned after the timeout of {lease.timeout:g} s"), serious=False
-            )
+            late = TimeoutError(f"the handler returned after the timeout of {lease.timeout:g} s")
+            self._executor.report(lease, late, serious=False)
         elif not lease.cause and "released" not in outcome:
             log.warning("the outcome of %s was refused: %s", lease, error)
 
@@ -440,11 +632,21 @@ class Dispatcher:
 
     def on_drain(self) -> None:
         if not self._stopping:
-            self.drained = self._stopping = True
+            self.drained = True
+            self._stopping = True
 
     def on_empty(self) -> None:
         self._stopping = True
 
     def on_error(self, error: Exception) -> None:
-        self._error = self._error or error
+        if self._error is None:
+            self._error = error
         self._stopping = True
+
+
+def _describe_cause(lease: Lease) -> str:
+    if lease.cause == "cancelled":
+        return "the task was cancelled"
+    if lease.cause == "lease_lost":
+        return "the lease was lost"
+    return f"the attempt timed out after {lease.timeout:g} s"

@@ -15,8 +15,13 @@ from rowlock._http import Lines, Message
 from rowlock._threads import ThreadPool
 from rowlock.client import Client
 
-PROBE_INTERVAL = 60.0  # seconds until `:exchange` is tried again on a server that lacked it
-PARALLEL_OUTCOMES = 32  # requests in flight without `:exchange`
+# The seconds until `:exchange` is tried again on a server that lacked it. A worker notices an upgrade
+# within a minute, for about one failed request a minute until then.
+PROBE_INTERVAL = 60.0
+
+# The requests in flight for a batch of outcomes without `:exchange`. Each needs a thread and a
+# connection. A full batch of 1,000 outcomes takes 32 round trips.
+PARALLEL_OUTCOMES = 32
 
 
 @dataclass
@@ -29,20 +34,30 @@ class Reply:
     unreported: list[str] = field(default_factory=list)
     """Tokens of crashes, which this server has no request for."""
     drain: bool = False
+    """An operator has asked the worker to drain."""
 
 
 class Exchange:
-    """The requests of one session. Each is retried until a server responds or it is cancelled."""
+    """The requests of one session. Each is retried until a server responds or it is cancelled.
+
+    Invariant: a request that carries outcomes never uses `_leasing`, so a worker that stops leasing
+    still delivers them.
+    """
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._lines, self._leasing = Lines("the request was cancelled"), Lines("the request was cancelled")
-        self._probe_at = 0.0
+        self._leasing = Lines("the request was cancelled")  # of the requests that only lease tasks
+        self._lines = Lines("the request was cancelled")  # of all others
         self._threads = ThreadPool("rowlock-outcome")
+
+        # Until this time, the separate routes are used. The session's threads share it without a
+        # lock, because a stale value costs only another probe.
+        self._probe_at = 0.0
 
     def call(self, path: str, body: Any, *, wait: float = 0.0, retry_for: float = math.inf, leases: bool = False) -> Any:
         """POST a request that `close` cancels. `stop_leasing` cancels it too if `leases` is set."""
-        with (self._leasing if leases else self._lines).use() as line:
+        lines = self._leasing if leases else self._lines
+        with lines.use() as line:
             return self._client.call("POST", path, body, wait=wait, retry_for=retry_for, line=line)
 
     def stop_leasing(self) -> None:
@@ -61,7 +76,7 @@ class Exchange:
             try:
                 return self._exchange(session, outcomes, max_tasks, wait)
             except errors.RowlockError as e:
-                if e.reason not in ("no_such_path", "no_such_method") and e.status not in ("NOT_FOUND", "UNIMPLEMENTED"):
+                if not _is_missing_route(e):
                     raise
                 self._probe_at = time.monotonic() + PROBE_INTERVAL
         return self._send_separately(session, outcomes, max_tasks, wait)
@@ -69,7 +84,10 @@ class Exchange:
     def _exchange(self, session: str, outcomes: list[Message], max_tasks: int, wait: float) -> Reply:
         body: Message = {"outcomes": outcomes}
         if max_tasks:
-            body |= {"max_tasks": max_tasks, "wait_seconds": wait, "request_id": uuid.uuid4().hex}
+            body["max_tasks"] = max_tasks
+            body["wait_seconds"] = wait
+            body["request_id"] = uuid.uuid4().hex  # so that a retry can get the same leases
+
         try:
             response = self.call(f"/v1/sessions/{session}:exchange", body, wait=wait, leases=not outcomes)
         except errors.RowlockError as e:
@@ -77,52 +95,99 @@ class Exchange:
                 raise
             if len(outcomes) == 1:
                 return Reply(refused={outcomes[0]["token"]: e})
-            half = len(outcomes) // 2
-            first = self._exchange(session, outcomes[:half], 0, 0.0)
-            second = self._exchange(session, outcomes[half:], max_tasks, 0.0)
-            second.refused |= first.refused
-            return second
-        refused = {str(r["token"]): errors.from_status(r.get("status") or {}) for r in response.get("refused") or ()}
-        return Reply(response.get("tasks") or [], refused, drain=response.get("drain", False))
+            return self._exchange_halves(session, outcomes, max_tasks)
+        return _read_reply(response)
+
+    def _exchange_halves(self, session: str, outcomes: list[Message], max_tasks: int) -> Reply:
+        """Split a request that was rejected as a whole, so that only the outcomes at fault are refused."""
+        half = len(outcomes) // 2
+        first = self._exchange(session, outcomes[:half], max_tasks=0, wait=0.0)
+        second = self._exchange(session, outcomes[half:], max_tasks, wait=0.0)
+        second.refused |= first.refused
+        return second
 
     def _send_separately(self, session: str, outcomes: list[Message], max_tasks: int, wait: float) -> Reply:
-        reply = Reply(unreported=[o["token"] for o in outcomes if "crashed" in o])
-        outcomes = [o for o in outcomes if "crashed" not in o]
+        """Do the work of `:exchange` with one request per outcome, and one for the leases."""
+        reportable = [outcome for outcome in outcomes if "crashed" not in outcome]
+        reply = Reply()
+        reply.unreported = [outcome["token"] for outcome in outcomes if "crashed" in outcome]
+        reply.refused = self._deliver_in_parallel(reportable)
+
+        # Such a server learns of a crash only when the session expires, so the session takes no more tasks.
+        if not max_tasks or reply.unreported:
+            return reply
+
+        body = {"max_tasks": max_tasks, "wait_seconds": wait}
+        try:
+            response = self.call(f"/v1/sessions/{session}:lease", body, wait=wait, leases=True)
+            reply.tasks = response["tasks"]
+        except errors.ClosedError:
+            if not reportable:  # otherwise the caller still needs their results
+                raise
+        except errors.StateError as e:
+            if e.reason != "session_draining":
+                raise
+            reply.drain = True
+        return reply
+
+    def _deliver_in_parallel(self, outcomes: list[Message]) -> dict[str, errors.RowlockError]:
+        """Like `_deliver`, but divide the outcomes among threads."""
         shares = min(len(outcomes), PARALLEL_OUTCOMES)
         done: queue.SimpleQueue[dict[str, errors.RowlockError]] = queue.SimpleQueue()
         for i in range(shares):
             self._threads.submit(self._deliver, outcomes[i::shares], then=done.put)
+
+        refused: dict[str, errors.RowlockError] = {}
         for _ in range(shares):
-            reply.refused |= done.get()
-        if max_tasks and not reply.unreported:
-            body = {"max_tasks": max_tasks, "wait_seconds": wait}
-            try:
-                reply.tasks = self.call(f"/v1/sessions/{session}:lease", body, wait=wait, leases=True)["tasks"]
-            except errors.ClosedError:
-                if not outcomes:
-                    raise
-            except errors.StateError as e:
-                if e.reason != "session_draining":
-                    raise
-                reply.drain = True
-        return reply
+            refused |= done.get()
+        return refused
 
     def _deliver(self, outcomes: list[Message]) -> dict[str, errors.RowlockError]:
+        """Send each outcome to its own route, and return the errors by token."""
         refused = {}
-        for o in outcomes:
-            if "completed" in o:
-                verb, body = "complete", {"result": o["completed"]}
-            elif "failed" in o:
-                verb, body = "fail", {"failure": o["failed"]}
-            elif "snoozed_seconds" in o:
-                verb, body = "snooze", {"delay_seconds": o["snoozed_seconds"]}
-                body |= {"hold_key": o["hold_key"]} if "hold_key" in o else {}
-            elif "suspended" in o:
-                verb, body = "suspend", {"suspension": o["suspended"]}
-            else:
-                verb, body = "release", {"unstarted": True} if "unstarted" in o else {}
+        for outcome in outcomes:
+            token = outcome["token"]
+            verb, body = _separate_request(outcome)
             try:
-                self.call(f"/v1/tasks/{o['task_id']}:{verb}", {"token": o["token"], **body})
-            except Exception as e:
-                refused[o["token"]] = e if isinstance(e, errors.RowlockError) else errors.RowlockError(repr(e))
+                self.call(f"/v1/tasks/{outcome['task_id']}:{verb}", {"token": token, **body})
+            except errors.RowlockError as e:
+                refused[token] = e
+            except Exception as e:  # another thread waits for the result
+                refused[token] = errors.RowlockError(repr(e))
         return refused
+
+
+def _is_missing_route(error: errors.RowlockError) -> bool:
+    if error.reason in ("no_such_path", "no_such_method"):
+        return True
+    return error.status in ("NOT_FOUND", "UNIMPLEMENTED")
+
+
+def _read_reply(response: Message) -> Reply:
+    refused = {}
+    for refusal in response.get("refused") or ():
+        token = str(refusal["token"])
+        refused[token] = errors.from_status(refusal.get("status") or {})
+    return Reply(
+        tasks=response.get("tasks") or [],
+        refused=refused,
+        drain=response.get("drain", False),
+    )
+
+
+def _separate_request(outcome: Message) -> tuple[str, Message]:
+    """Return the verb and the body that report an outcome without `:exchange`."""
+    if "completed" in outcome:
+        return "complete", {"result": outcome["completed"]}
+    if "failed" in outcome:
+        return "fail", {"failure": outcome["failed"]}
+    if "snoozed_seconds" in outcome:
+        body = {"delay_seconds": outcome["snoozed_seconds"]}
+        if "hold_key" in outcome:
+            body["hold_key"] = outcome["hold_key"]
+        return "snooze", body
+    if "suspended" in outcome:
+        return "suspend", {"suspension": outcome["suspended"]}
+    if "unstarted" in outcome:
+        return "release", {"unstarted": True}
+    return "release", {}

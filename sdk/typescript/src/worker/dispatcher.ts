@@ -18,18 +18,50 @@ export interface DispatcherOwner {
   warn(message: string): void;
 }
 
-/** A handler that is still running this long after its timeout is stuck, in milliseconds. */
+// Times are in milliseconds.
+
+/**
+ * A handler that is still running this long after its timeout and its cleanup time is stuck. Until
+ * then it keeps its slot, so one that reacts to its signal does not exceed the concurrency.
+ */
 const STUCK_AFTER = 1_000;
-/** The least time until the prefetched tasks are checked again. */
+
+/**
+ * The least time between two reviews of the prefetched tasks. A task's patience can approach 0
+ * without running out, and each review scans the whole queue.
+ */
 const MIN_REVIEW = 2;
-/** Handlers that never wait for I/O yield to the event loop this often, so that requests overlap with them. */
+
+/**
+ * Handlers that never wait for I/O yield to the event loop this often, so that requests overlap
+ * with them. That is ten times in the 20 ms of work that `Pace` prefetches.
+ */
 const TIME_SLICE = 2;
-/** The server allows a session 4,096 leases. */
+
+/**
+ * A finished task frees its slot, but keeps its lease until its outcome is recorded. A session may
+ * hold its capacity this many times: once to work on, and once for each of its two requests in flight.
+ */
+const HELD_PER_CAPACITY = 3;
+
+/** Stays below the 4,096 leases that the server allows a session. */
 const MAX_HELD = 4_000;
+
+/** Node.js stores a delay in 32 signed bits, and fires a longer timer at once. */
 const LONGEST_TIMER = 2 ** 31 - 1;
+
 const RELEASED: Settled = { kind: "released" };
 
-/** Decides when leased tasks start. It enforces concurrency and timeouts, and never runs two attempts of a task at once. */
+/**
+ * Decides when leased tasks start, and enforces concurrency and timeouts.
+ *
+ * Invariants:
+ * - A lease is in at most one of `#queue`, `#parked`, `running` and `stuck`.
+ * - `running` has at most `concurrency` leases.
+ * - A task is in `#active` from its start until its handler returns, even if it is abandoned.
+ *   Later attempts are parked meanwhile, so two attempts of a task never run here at once.
+ * - Once `#closed` is set, `#queue` stays empty.
+ */
 export class Dispatcher {
   /** Leases that occupy a slot, with their timeout timers. */
   readonly running = new Map<Lease, NodeJS.Timeout | undefined>();
@@ -37,6 +69,7 @@ export class Dispatcher {
   readonly stuck = new Set<Lease>();
   /** How many more tasks the worker may start. */
   remaining: number;
+
   readonly #pace: Pace;
   /** The tokens of running and stuck tasks, by task ID. */
   readonly #active = new Map<string, string>();
@@ -44,9 +77,11 @@ export class Dispatcher {
   readonly #parked = new Map<string, Lease>();
   /** Prefetched leases, oldest first. Those with an outcome are skipped. */
   #queue: Lease[] = [];
+
   /** When a prefetched task may be overdue. */
   #reviewAt = Number.POSITIVE_INFINITY;
   #reviewTimer: NodeJS.Timeout | undefined;
+  /** When this turn of the event loop first dispatched tasks. */
   #sliceStart: number | undefined;
   #closed = false;
 
@@ -67,23 +102,38 @@ export class Dispatcher {
   /** Returns how many more tasks to lease. */
   room(session: Session, isPoll: boolean): number {
     if (this.#closed) return 0;
-    const capacity = this.settings.concurrency + (session.isPipelined ? this.#pace.prefetch : 0);
+
+    const { concurrency } = this.settings;
+    const prefetch = session.isPipelined ? this.#pace.prefetch : 0;
+    const capacity = concurrency + prefetch;
+
     // A long poll cannot be lowered later, so with automatic prefetch it would get returned tasks straight back.
-    const wanted = isPoll && this.settings.prefetch === undefined ? this.settings.concurrency : capacity;
-    const free = Math.min(wanted - this.running.size, this.remaining) - this.#queue.length;
-    // Finished tasks free their slots before their outcomes are recorded, but only so many may pile up.
-    return Math.min(free, Math.min(3 * capacity + this.#parked.size, MAX_HELD) - session.leases.size);
+    const isAutomatic = this.settings.prefetch === undefined;
+    const wanted = isPoll && isAutomatic ? concurrency : capacity;
+    const maxQueued = Math.min(wanted - this.running.size, this.remaining);
+    const roomInQueue = maxQueued - this.#queue.length;
+
+    const maxHeld = Math.min(HELD_PER_CAPACITY * capacity + this.#parked.size, MAX_HELD);
+    const roomInSession = maxHeld - session.leases.size;
+    return Math.min(roomInQueue, roomInSession);
   }
 
+  /** Queues new leases, and starts those that get a slot. */
   accept(leases: Lease[]): void {
     const now = performance.now();
     for (const lease of leases) {
       if (lease.outcome) continue;
-      // The server would accept the writes of an earlier attempt that still runs under this token.
-      lease.isReissued ||= this.#active.get(lease.given.id) === lease.given.token;
       lease.handlerTime = this.#pace.handlerTime(now);
-      if (this.#closed || lease.stopped || lease.isReissued) lease.session.finish(lease, RELEASED);
-      else this.#enqueue(lease, now);
+
+      // The server would accept the writes of an earlier attempt that still runs under this token.
+      const isTokenInUse = this.#active.get(lease.given.id) === lease.given.token;
+      if (isTokenInUse) lease.isReissued = true;
+
+      if (this.#closed || lease.stopped || lease.isReissued) {
+        lease.session.finish(lease, RELEASED);
+      } else {
+        this.#enqueue(lease, now);
+      }
     }
     this.#dispatch();
   }
@@ -91,8 +141,11 @@ export class Dispatcher {
   /** Tells a lease's handler to stop. A lease that is still waiting is released. */
   stop(lease: Lease, why: StopCause): void {
     lease.stop(why);
-    if (lease.outcome || this.running.has(lease)) return;
-    if (this.#parked.get(lease.given.id) === lease) this.#parked.delete(lease.given.id);
+    const isWaiting = !lease.outcome && !this.running.has(lease);
+    if (!isWaiting) return;
+
+    const isParked = this.#parked.get(lease.given.id) === lease;
+    if (isParked) this.#parked.delete(lease.given.id);
     lease.session.finish(lease, RELEASED);
   }
 
@@ -100,34 +153,72 @@ export class Dispatcher {
   close(): void {
     this.#closed = true;
     clearTimeout(this.#reviewTimer);
-    for (const lease of [...this.#queue.splice(0), ...this.#parked.values()]) this.stop(lease, "shutdown");
+
+    const queued = this.#queue.splice(0);
+    for (const lease of [...queued, ...this.#parked.values()]) {
+      this.stop(lease, "shutdown");
+    }
   }
 
-  /** Frees the slot of a handler that does not return, and reports an outcome in its place. */
+  /** Frees a lease's slot and reports an outcome, whether or not its handler has returned. */
   abandon(lease: Lease, outcome: Settled): void {
     clearTimeout(this.running.get(lease));
-    if (this.running.delete(lease)) this.#pace.finish(lease, performance.now());
+    const hadSlot = this.running.delete(lease);
+    if (hadSlot) this.#pace.finish(lease, performance.now());
+
     lease.session.finish(lease, outcome);
     this.owner.freed();
   }
 
+  /** Fills the free slots from the queue, unless the time slice is used up. */
   #dispatch(): void {
     if (this.#queue.length === 0) return;
+
     const now = performance.now();
     if (this.#sliceStart === undefined) {
-      this.#sliceStart = now;
-      setImmediate(() => {
-        this.#sliceStart = undefined;
-        this.#dispatch();
-      });
-    } else if (now - this.#sliceStart > TIME_SLICE) return;
-    while (this.running.size < this.settings.concurrency && this.remaining > 0 && this.#queue.length > 0) {
-      const lease = this.#queue.shift() as Lease;
-      if (lease.outcome) lease.session.flushSoon();
-      else if (this.#active.has(lease.given.id)) this.#park(lease);
-      else if (this.board.claim(lease.ticket, STARTED)) this.#start(lease, now);
-      else this.stop(lease, "lease_lost");
+      this.#beginSlice(now);
+    } else if (now - this.#sliceStart > TIME_SLICE) {
+      return;
     }
+
+    while (this.#mayStart && this.#queue.length > 0) {
+      const lease = this.#queue.shift() as Lease;
+      this.#tryStart(lease, now);
+    }
+  }
+
+  /** Begins a time slice. Dispatching resumes with a new one after the event loop has handled I/O. */
+  #beginSlice(now: number): void {
+    this.#sliceStart = now;
+    setImmediate(() => {
+      this.#sliceStart = undefined;
+      this.#dispatch();
+    });
+  }
+
+  /** Starts, parks or drops a lease that has left the queue. */
+  #tryStart(lease: Lease, now: number): void {
+    if (lease.outcome) {
+      lease.session.flushSoon(); // the queue has room for another
+      return;
+    }
+    if (this.#active.has(lease.given.id)) {
+      this.#park(lease);
+      return;
+    }
+
+    // The heartbeat thread may have given up the lease in the meantime.
+    const isClaimed = this.board.claim(lease.ticket, STARTED);
+    if (isClaimed) {
+      this.#start(lease, now);
+    } else {
+      this.stop(lease, "lease_lost");
+    }
+  }
+
+  /** Whether `concurrency` and `maxTasks` allow another start. */
+  get #mayStart(): boolean {
+    return this.running.size < this.settings.concurrency && this.remaining > 0;
   }
 
   /** Whether one more task could start beside the running and queued ones. */
@@ -138,7 +229,8 @@ export class Dispatcher {
   /** Makes a lease wait for a slot, and schedules its review if none is free. */
   #enqueue(lease: Lease, now: number): void {
     const wait = Math.max(this.#pace.patience(lease, now), MIN_REVIEW);
-    if (!this.#hasFreeSlot && now + wait < this.#reviewAt) {
+    const isDueFirst = now + wait < this.#reviewAt;
+    if (isDueFirst && !this.#hasFreeSlot) {
       this.#reviewAt = now + wait;
       clearTimeout(this.#reviewTimer);
       this.#reviewTimer = setTimeout(() => this.#returnOverdue(), Math.ceil(wait));
@@ -150,11 +242,14 @@ export class Dispatcher {
   #returnOverdue(): void {
     const now = performance.now();
     this.#reviewAt = Number.POSITIVE_INFINITY;
+
+    const queued = this.#queue.splice(0);
     let returned = false;
-    for (const lease of this.#queue.splice(0)) {
+    for (const lease of queued) {
       if (lease.outcome) continue;
       const isOverdue = !this.#hasFreeSlot && this.#pace.patience(lease, now) <= 0;
-      if (isOverdue || (returned && lease.canUndo)) {
+      const wouldOvertake = returned && lease.canUndo;
+      if (isOverdue || wouldOvertake) {
         returned = true;
         this.#pace.reset();
         lease.session.finish(lease, RELEASED);
@@ -168,71 +263,113 @@ export class Dispatcher {
   #park(lease: Lease): void {
     const previous = this.#parked.get(lease.given.id);
     if (previous) this.stop(previous, "lease_lost");
+
     this.#parked.set(lease.given.id, lease);
     this.owner.warn(`${lease} is not started, because an earlier attempt is still running in this process`);
     lease.session.flushSoon();
   }
 
+  /** Gives a lease a slot. Its handler runs at once, or when the server has confirmed the start. */
   #start(lease: Lease, now: number): void {
-    const { given, session, timeout } = lease;
-    const left = Math.max(lease.receivedAt + timeout - now, 0);
-    this.remaining--;
+    const { given, session } = lease;
+    const timer = this.#startTimer(lease, now);
+    this.running.set(lease, timer);
     this.#active.set(given.id, given.token);
-    this.running.set(
-      lease,
-      timeout > 0 && left < LONGEST_TIMER ? setTimeout(() => this.#timeOut(lease), left) : undefined,
-    );
-    // A crash counts against a task only if the server knows that it had started. Quick kinds skip that round trip on their first
-    // delivery: a task that crashes the process then comes back as redelivered. A task that allows one death must not come back.
+    this.remaining--;
+
+    // A crash counts against a task only if the server knows that it had started. Quick kinds skip
+    // that round trip on their first delivery: a task that crashes the process then comes back as
+    // redelivered. A task that allows one death must not come back.
     const mayRepeat = !given.redelivered && given.max_worker_deaths !== 1;
-    if (session.isPipelined && mayRepeat && this.#pace.isQuick(given.kind)) this.#run(lease, false);
-    else session.confirmStart(lease, () => this.#run(lease, true));
+    const skipsConfirmation = session.isPipelined && mayRepeat && this.#pace.isQuick(given.kind);
+    if (skipsConfirmation) {
+      this.#run(lease, false);
+    } else {
+      session.confirmStart(lease, () => this.#run(lease, true));
+    }
   }
 
+  /** Schedules a lease's timeout, which runs from its arrival. */
+  #startTimer(lease: Lease, now: number): NodeJS.Timeout | undefined {
+    const { receivedAt, timeout } = lease;
+    const left = Math.max(receivedAt + timeout - now, 0);
+    const needsTimer = timeout > 0 && left < LONGEST_TIMER;
+    if (!needsTimer) return undefined;
+    return setTimeout(() => this.#timeOut(lease), left);
+  }
+
+  /** Calls the handler, unless the lease was stopped while it waited for the confirmation. */
   #run(lease: Lease, confirmed: boolean): void {
-    if (lease.stopped) {
-      this.#returned(lease, lease.stopped === "timeout" ? timedOut(lease, "the handler had not started") : RELEASED);
+    if (lease.stopped === "timeout") {
+      this.#returned(lease, timedOut(lease, "the handler had not started"));
       return;
     }
+    if (lease.stopped) {
+      this.#returned(lease, RELEASED);
+      return;
+    }
+
     this.#pace.start(lease, performance.now());
-    void this.owner.execute(lease).then((outcome) => this.#returned(lease, outcome, confirmed));
+    const attempt = this.owner.execute(lease);
+    void attempt.then((outcome) => this.#returned(lease, outcome, confirmed));
   }
 
+  /** Handles the end of a handler. The outcome is dropped if the lease was abandoned, because it has one. */
   #returned(lease: Lease, outcome: Settled, confirmed = false): void {
     // The handler may have blocked the event loop, and with it the timer.
     if (performance.now() >= this.#reviewAt) this.#returnOverdue();
+
     this.#active.delete(lease.given.id);
-    if (this.running.has(lease)) this.abandon(lease, outcome);
-    else if (this.stuck.delete(lease)) this.owner.stuck(lease, false);
+    if (this.running.has(lease)) {
+      this.abandon(lease, outcome);
+    } else if (this.stuck.has(lease)) {
+      this.stuck.delete(lease);
+      this.owner.stuck(lease, false);
+    }
     if (lease.keyHold) this.#releaseKey(lease.given);
+
     // Part of the parked attempt's timeout is used up, so it is released and leased again.
     const parked = this.#parked.get(lease.given.id);
     if (parked) this.stop(parked, "superseded");
-    // The outcome is then sent before the next task starts, so that a crash neither loses it nor counts against its task.
+
+    // If the outcome is sent before the next task starts, a crash neither loses it nor counts against its task.
     const sendFirst = confirmed || !this.#pace.isQuick(lease.given.kind);
-    if (sendFirst && this.#queue.length > 0) setImmediate(() => this.#dispatch());
-    else this.#dispatch();
+    if (sendFirst && this.#queue.length > 0) {
+      setImmediate(() => this.#dispatch());
+    } else {
+      this.#dispatch();
+    }
   }
 
   /** Releases the prefetched tasks of a key that is now held. The servers do not revoke their leases. */
   #releaseKey({ queue, fair_key = "" }: Lease["given"]): void {
-    for (const lease of this.#queue.splice(0)) {
-      if (lease.given.queue !== queue || (lease.given.fair_key ?? "") !== fair_key) this.#queue.push(lease);
-      else if (!lease.outcome) lease.session.finish(lease, RELEASED);
+    const queued = this.#queue.splice(0);
+    for (const lease of queued) {
+      const key = lease.given.fair_key ?? "";
+      const isHeld = lease.given.queue === queue && key === fair_key;
+      if (!isHeld) {
+        this.#queue.push(lease);
+      } else if (!lease.outcome) {
+        lease.session.finish(lease, RELEASED);
+      }
     }
   }
 
+  /** Tells a handler that its time is up, and limits how long it keeps its slot. */
   #timeOut(lease: Lease): void {
-    const giveUp = (): void => {
-      this.abandon(lease, timedOut(lease, "the handler has not returned"));
-      if (lease.ran) {
-        this.stuck.add(lease);
-        this.owner.stuck(lease, true);
-      }
-      this.#dispatch();
-    };
-    this.running.set(lease, setTimeout(giveUp, lease.cleanupTime + STUCK_AFTER));
+    const timer = setTimeout(() => this.#giveUp(lease), lease.cleanupTime + STUCK_AFTER);
+    this.running.set(lease, timer);
     lease.stop("timeout");
+  }
+
+  /** Fails the attempt of a handler that ignores its timeout, and gives its slot to the next task. */
+  #giveUp(lease: Lease): void {
+    this.abandon(lease, timedOut(lease, "the handler has not returned"));
+    if (lease.ran) {
+      this.stuck.add(lease);
+      this.owner.stuck(lease, true);
+    }
+    this.#dispatch();
   }
 }
 

@@ -7,16 +7,20 @@ import type { Caller } from "../link.js";
 import type { Suspension } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
-/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides the last four. */
+/** The outcome of an attempt in the API's form. */
 export interface ApiOutcome {
   task_id: string;
   token: string;
+
+  // Exactly one of these is set.
   completed?: string;
   failed?: { message: string; permanent: boolean; retry_after_seconds: number };
   snoozed_seconds?: number;
   released?: boolean;
   crashed?: string;
   suspended?: Suspension;
+
+  // These add details.
   unstarted?: boolean | undefined;
   hold_key?: { reason: string };
   used_steps?: boolean;
@@ -24,6 +28,7 @@ export interface ApiOutcome {
 }
 
 export interface ExchangeRequest {
+  /** The tokens of the leases to report as started. */
   started?: string[];
   outcomes?: ApiOutcome[];
   maxTasks?: number;
@@ -35,6 +40,7 @@ export interface ExchangeResponse {
   tasks: LeasedTask[];
   /** By token. All other outcomes of the request are recorded. */
   refused: Map<string, RowlockError>;
+  /** An operator has asked the worker to drain. */
   drain: boolean;
 }
 
@@ -44,16 +50,29 @@ interface ApiResponse {
   drain?: boolean;
 }
 
+/** How long a poll waits for tasks. It is a third of the server's limit and of nginx's default read timeout. */
 const POLL_SECONDS = 20;
-/** How long the separate routes are used before `:exchange` is tried again. */
+
+/**
+ * How long the separate routes are used before `:exchange` is tried again, in milliseconds. A worker
+ * notices an upgrade within a minute, for about one failed request a minute until then.
+ */
 const FALLBACK_TIME = 60_000;
+
+/** The pause after an error that specifies none, in milliseconds. It allows four retries a second. */
 const RETRY_PAUSE = 250;
 
-/** Sends starts and outcomes and leases tasks in one request, or in several if the server is too old for that. */
+/**
+ * Sends starts and outcomes and leases tasks in one request, or in several if the server is too old for that.
+ *
+ * Invariant: all retries of an `:exchange` request have the same ID, so that the server can repeat its leases.
+ */
 export class Exchange {
   /** Whether the last request used `:exchange`. */
   supported = false;
+  /** Until this time, requests use the separate routes. */
   #fallbackUntil = 0;
+  /** The last error that was logged since a request succeeded. It is not logged again. */
   #lastWarning = "";
 
   constructor(
@@ -74,13 +93,18 @@ export class Exchange {
         this.#lastWarning = "";
         return response;
       } catch (e) {
-        if (signal.aborted || !RowlockError.is(e) || endsSession(e)) throw e;
-        if (e.message !== this.#lastWarning)
-          this.link.logger.warn(`rowlock: a worker request failed, retrying: ${e.message}`);
-        this.#lastWarning = e.message;
+        const isRetryable = RowlockError.is(e) && !endsSession(e);
+        if (signal.aborted || !isRetryable) throw e;
+        this.#warnOnce(e.message);
         await sleep(e.retryAfter || RETRY_PAUSE, signal);
       }
     }
+  }
+
+  #warnOnce(message: string): void {
+    if (message === this.#lastWarning) return;
+    this.link.logger.warn(`rowlock: a worker request failed, retrying: ${message}`);
+    this.#lastWarning = message;
   }
 
   async #attempt(
@@ -89,18 +113,31 @@ export class Exchange {
     signal: AbortSignal,
   ): Promise<ExchangeResponse> {
     if (performance.now() < this.#fallbackUntil) return this.#separately(request, signal);
-    const { started, outcomes = [], maxTasks, poll } = request;
-    const wait = poll ? POLL_SECONDS : undefined;
+
+    const outcomes = request.outcomes ?? [];
+    const wait = request.poll ? POLL_SECONDS : undefined;
+    const body = {
+      started: request.started,
+      outcomes,
+      max_tasks: request.maxTasks,
+      wait_seconds: wait,
+      request_id: requestId,
+    };
+
     try {
-      const body = { started, outcomes, max_tasks: maxTasks, wait_seconds: wait, request_id: requestId };
       const response = await this.#post<ApiResponse>(`/sessions/${this.session}:exchange`, body, signal, wait);
       this.supported = true;
-      const refused = new Map(response.refused?.map((r) => [r.token, errorOf(r.status)]));
-      return { tasks: response.tasks ?? [], refused, drain: response.drain === true };
+      return readResponse(response);
     } catch (e) {
-      if (!RowlockError.is(e) || endsSession(e) || (e.code !== "invalid" && e.code !== "not_found")) throw e;
-      if (e.reason === "too_large")
-        return outcomes.length > 1 ? this.#inHalves(request) : this.#separately(request, signal);
+      if (!RowlockError.is(e) || endsSession(e)) throw e;
+      const isRejected = e.code === "invalid" || e.code === "not_found";
+      if (!isRejected) throw e;
+
+      if (e.reason === "too_large") {
+        if (outcomes.length > 1) return this.#inHalves(request);
+        return this.#separately(request, signal);
+      }
+
       // The route is missing, or one outcome makes the whole request invalid. The separate routes handle both.
       this.supported = false;
       this.#fallbackUntil = performance.now() + FALLBACK_TIME;
@@ -108,56 +145,107 @@ export class Exchange {
     }
   }
 
+  /** Splits a request that is too large. Only the second half reports starts and leases tasks. */
   async #inHalves({ outcomes = [], ...rest }: ExchangeRequest): Promise<ExchangeResponse> {
-    const half = outcomes.length >> 1;
+    const half = Math.floor(outcomes.length / 2);
     const first = await this.send({ outcomes: outcomes.slice(0, half) });
     const second = await this.send({ ...rest, outcomes: outcomes.slice(half) });
-    return { ...second, refused: new Map([...first.refused, ...second.refused]) };
+    const refused = new Map([...first.refused, ...second.refused]);
+    return { ...second, refused };
   }
 
+  /** Does the work of `:exchange` with one request per outcome, one for the leases, and a heartbeat. */
   async #separately(request: ExchangeRequest, signal: AbortSignal): Promise<ExchangeResponse> {
-    const { started = [], outcomes = [], maxTasks, poll } = request;
+    const { started = [], outcomes = [] } = request;
     const response: ExchangeResponse = { tasks: [], refused: new Map(), drain: false };
-    const report = async (outcome: ApiOutcome): Promise<void> => {
-      const [verb, body] = separateRequest(outcome);
-      try {
-        await this.#post(`/tasks/${part(outcome.task_id)}:${verb}`, { token: outcome.token, ...body }, signal);
-      } catch (e) {
-        if (!(["invalid", "state", "not_found"] as const).some((code) => RowlockError.is(e, code))) throw e;
-        response.refused.set(outcome.token, e as RowlockError);
-      }
-    };
-    const lease = async (): Promise<void> => {
-      const wait = poll ? POLL_SECONDS : undefined;
-      const body = { max_tasks: maxTasks, wait_seconds: wait };
-      try {
-        response.tasks =
-          (await this.#post<ApiResponse>(`/sessions/${this.session}:lease`, body, signal, wait)).tasks ?? [];
-      } catch (e) {
-        if (!RowlockError.is(e) || e.reason !== "session_draining") throw e;
-        response.drain = true;
-      }
-    };
-    // If an outcome fails and the request is retried, the server releases the tasks leased here, because no heartbeat lists them.
-    await Promise.all([...outcomes.map(report), maxTasks && lease()]);
+
+    const calls = outcomes.map((outcome) => this.#report(outcome, response, signal));
+    if (request.maxTasks) {
+      // If an outcome fails and the request is retried, the server releases the tasks leased here,
+      // because no heartbeat lists them.
+      calls.push(this.#lease(request, response, signal));
+    }
+    await Promise.all(calls);
+
     if (started.length > 0) await this.confirm();
     return response;
   }
 
-  #post<T>(path: string, body: object, signal: AbortSignal, waitSeconds = 0): Promise<T> {
-    const retryFor = Number.POSITIVE_INFINITY;
-    return this.link.call<T>({ method: "POST", path, body, once: true, retryFor, wait: waitSeconds * 1000, signal });
+  /** Sends an outcome to its own route, and adds a refusal to `response`. */
+  async #report(outcome: ApiOutcome, response: ExchangeResponse, signal: AbortSignal): Promise<void> {
+    const [verb, body] = separateRequest(outcome);
+    try {
+      const path = `/tasks/${part(outcome.task_id)}:${verb}`;
+      await this.#post(path, { token: outcome.token, ...body }, signal);
+    } catch (e) {
+      if (!refusesOutcome(e)) throw e;
+      response.refused.set(outcome.token, e);
+    }
   }
+
+  /** Leases tasks through their own route, and adds them to `response`. */
+  async #lease(request: ExchangeRequest, response: ExchangeResponse, signal: AbortSignal): Promise<void> {
+    const wait = request.poll ? POLL_SECONDS : undefined;
+    const body = { max_tasks: request.maxTasks, wait_seconds: wait };
+    try {
+      const leased = await this.#post<ApiResponse>(`/sessions/${this.session}:lease`, body, signal, wait);
+      response.tasks = leased.tasks ?? [];
+    } catch (e) {
+      const isDraining = RowlockError.is(e) && e.reason === "session_draining";
+      if (!isDraining) throw e;
+      response.drain = true;
+    }
+  }
+
+  #post<T>(path: string, body: object, signal: AbortSignal, waitSeconds = 0): Promise<T> {
+    return this.link.call<T>({
+      method: "POST",
+      path,
+      body,
+      once: true,
+      retryFor: Number.POSITIVE_INFINITY,
+      wait: waitSeconds * 1000,
+      signal,
+    });
+  }
+}
+
+function readResponse(response: ApiResponse): ExchangeResponse {
+  const refused = new Map<string, RowlockError>();
+  for (const { token, status } of response.refused ?? []) {
+    refused.set(token, errorOf(status));
+  }
+  return {
+    tasks: response.tasks ?? [],
+    refused,
+    drain: response.drain === true,
+  };
+}
+
+function refusesOutcome(e: unknown): e is RowlockError {
+  return RowlockError.is(e, "invalid") || RowlockError.is(e, "state") || RowlockError.is(e, "not_found");
 }
 
 function endsSession(e: RowlockError): boolean {
   return e.code === "denied" || e.code === "closed" || e.reason === "unknown_session";
 }
 
-function separateRequest(o: ApiOutcome): [verb: string, body: object] {
-  if (o.completed !== undefined) return ["complete", { result: o.completed, missed_steps: o.missed_steps }];
-  if (o.snoozed_seconds !== undefined) return ["snooze", { delay_seconds: o.snoozed_seconds, hold_key: o.hold_key }];
-  if (o.suspended) return ["suspend", { suspension: o.suspended, missed_steps: o.missed_steps }];
-  if (o.released) return ["release", { unstarted: o.unstarted }];
-  return ["fail", { failure: o.failed ?? { message: o.crashed } }];
+/** Returns the request that reports an outcome without `:exchange`. */
+function separateRequest(outcome: ApiOutcome): [verb: string, body: object] {
+  if (outcome.completed !== undefined) {
+    return ["complete", { result: outcome.completed, missed_steps: outcome.missed_steps }];
+  }
+  if (outcome.snoozed_seconds !== undefined) {
+    return ["snooze", { delay_seconds: outcome.snoozed_seconds, hold_key: outcome.hold_key }];
+  }
+  if (outcome.suspended) {
+    return ["suspend", { suspension: outcome.suspended, missed_steps: outcome.missed_steps }];
+  }
+  if (outcome.released) {
+    return ["release", { unstarted: outcome.unstarted }];
+  }
+
+  // A crash has no route of its own.
+  const failure = outcome.failed ?? { message: outcome.crashed };
+  return ["fail", { failure }];
 }
