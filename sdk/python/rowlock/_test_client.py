@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
+from rowlock import _patchable
 from rowlock.client import Client, use_client
 from rowlock.errors import RowlockError
 
@@ -56,17 +57,23 @@ def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
 
 
 @contextmanager
-def restoring(client: Client) -> Iterator[None]:
-    """At the end, restore a client's settings, and remove the patches that its methods have got since the start."""
+def redirecting(client: Client, **settings: Any) -> Iterator[None]:
+    """Give a client other settings. At the end, restore its own, and end the patches that it has got since the start."""
+    _patchable.take_late_undos(client)  # those that remain were plain assignments
     before = dict(vars(client))
+    unpatched = {}
     try:
+        Client.__init__(client, **settings)
+        unpatched = dict(vars(client))
         yield
     finally:
         attributes = vars(client)
-        for name in _patches(client).keys() - before.keys():
-            del attributes[name]
-        for name in attributes.keys() & before.keys():  # an earlier patch that was undone stays undone
-            attributes[name] = before[name]
+        saved = {name: value for name, value in unpatched.items() if attributes.get(name, value) is not value}
+        with _patchable.resetting(client, saved):
+            for name in _patches(client).keys() - before.keys():
+                del attributes[name]
+            for name in attributes.keys() & before.keys():  # an earlier patch that was undone stays undone
+                attributes[name] = before[name]
 
 
 @contextmanager
@@ -90,5 +97,6 @@ def _patches(client: Client) -> dict[str, Any]:
 
 def _follow_environment(client: Client) -> None:
     """Configure a client as if it had been created outside the block."""
-    with suppress(RowlockError, OSError):  # the usual settings may name files that only production has
+    # The usual settings may name files that only production has.
+    with _patchable.resetting(client, saved={}), suppress(RowlockError, OSError):
         Client.__init__(client)

@@ -22,7 +22,7 @@ from rowlock._handler_errors import HandlerErrors
 from rowlock._memory import ENDED as ENDED
 from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
 from rowlock._validation import validate
-from rowlock.client import Client, use_client
+from rowlock.client import use_client
 from rowlock.options import NewTask
 from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo
@@ -110,8 +110,7 @@ def _redirect(m: Memory, undo: ExitStack) -> None:
     usual_environment = undo.enter_context(ExitStack())
     clients = undo.enter_context(_test_client.block(usual_environment))
     for client in clients:
-        undo.enter_context(_test_client.restoring(client))
-        Client.__init__(client, caller=m)
+        undo.enter_context(_test_client.redirecting(client, caller=m))
         client._origin = m.client  # noqa: SLF001
     undo.enter_context(_test_client.sharing(m.client, default=clients[0]))
 

@@ -96,8 +96,9 @@ class Server:
         """Make an existing client use this server until the block ends. It keeps its codec."""
         if client not in self._connected:
             self._connected.append(client)
-            self._undo.enter_context(_test_client.restoring(client))
-            Client.__init__(client, self.url, codec=client.codec, retry_for=client.retry_for, eager=False)
+            self._undo.enter_context(
+                _test_client.redirecting(client, addrs=self.url, codec=client.codec, retry_for=client.retry_for, eager=False)
+            )
             self._undo.callback(client.close)
 
     def work(self, *targets: Target, raise_errors: bool | None = None) -> None:

@@ -9,7 +9,7 @@ import sys
 import tempfile
 import threading
 import unittest
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from unittest import mock
 
@@ -307,6 +307,33 @@ class TestServer(unittest.TestCase):
     def test_no_patch_outlives_its_test(self):
         (self.dir / "test_patches.py").write_text(PATCHING)
         self.assertIn("= 18 passed in", self.pytest())
+
+    def test_a_setting_that_is_undone_after_the_block_gets_its_usual_value(self):
+        os.environ["ROWLOCK_EAGER"] = "1"
+        names = ("codec", "retry_for", "eager")
+        for installed in (Client(retry_for=7), None):
+            for blocks in ([memory], [Server], [memory, Server]):
+                with self.subTest(installed=installed, blocks=blocks):
+                    rowlock.use_client(installed)
+                    with ExitStack() as patches:
+                        with ExitStack() as entered:
+                            for block in blocks:
+                                entered.enter_context(block())
+                            client = rowlock.default_client()
+                            for name in names * 2:
+                                patches.enter_context(mock.patch.object(client, name, object()))
+                        usual = [getattr(client, name) for name in names]
+                    self.assertEqual([getattr(client, name) for name in names], usual)
+
+    def test_a_setting_can_take_the_value_that_it_had_in_a_block(self):
+        client = Client(eager=True)
+        rowlock.use_client(client)
+        with memory():
+            client.eager = True  # never undone
+        with memory():
+            self.assertFalse(client.eager)
+        client.eager = False
+        self.assertFalse(client.eager)
 
     def test_a_patch_from_before_the_block_lasts_until_it_is_stopped(self):
         client = rowlock.default_client()
