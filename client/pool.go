@@ -153,6 +153,7 @@ func (p *pool) Invoke(ctx context.Context, method string, args, reply any, opts 
 	named, _ := args.(interface{ GetRequestId() string })
 	f := outcomeTracker{reads: reads(method), named: named != nil && named.GetRequestId() != ""}
 	r := retrier{bound: p.config.RetryFor, began: time.Now()}
+	renewal := newTokenRenewal(&p.config, args)
 	for {
 		ep := p.current.Load()
 		sent, e := p.once(ctx, ep, method, args, reply, opts...)
@@ -160,6 +161,10 @@ func (p *pool) Invoke(ctx context.Context, method string, args, reply any, opts 
 			return nil
 		}
 		f.record(ep, sent, e)
+		if renewal.renew(e) {
+			r = retrier{bound: p.config.RetryFor, began: time.Now()}
+			continue
+		}
 		if err := r.wait(ctx, e); err != nil {
 			return f.wrap(p.final(ctx, err))
 		}

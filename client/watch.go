@@ -171,6 +171,7 @@ func (w *watcher) shouldResume(ctx context.Context, failure error, accepted bool
 	case e.Code == codes.Unauthenticated && accepted:
 		// The stream's token expired, was rotated or has new grants. The next stream is opened with the current credentials.
 		e.Code = codes.Unavailable
+		w.retry = retrier{began: time.Now()} // an idle watch may have made no progress since the previous token expired
 	}
 	w.retry.bound = w.client.config.RetryFor
 	if err := w.retry.wait(ctx, e); err != nil {
