@@ -18,7 +18,7 @@ import (
 const inheritanceIntroduction = `
 ## Inheritance
 
-The table shows which options a [failure task](../guides/dead-letters.md#handle-a-final-failure) inherits from its dead letter, a
+The table shows which options a [failure task](../guides/failure-handlers.md) inherits from its dead letter, a
 [child](../guides/steps-children.md) from its parent, and a [batch's callback](../guides/batches.md) from the batch's tasks. An option that you
 pass for the new task takes precedence. The others have their defaults, except that a failure task ignores its queue's time to live.
 
