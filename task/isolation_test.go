@@ -111,7 +111,7 @@ func (r *crashRun) step(w *crashWorker) {
 }
 
 // TestHigherLimitOnDeathsSparesHarmlessTasks checks the remedy in docs/runbook/dead-letters.md. With -crash-seeds 100, it logs the
-// totals behind that page's table.
+// totals behind the table in bench/METHOD.md.
 func TestHigherLimitOnDeathsSparesHarmlessTasks(t *testing.T) {
 	const standard, remedy = 3, 8
 	for _, maxDeaths := range []uint8{standard, 4, 5, 6, remedy} {
