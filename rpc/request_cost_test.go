@@ -31,7 +31,7 @@ import (
 	"github.com/rowlock/rowlock/test/suite"
 )
 
-// The bound that docs/api/README.md states: all bytes allocated for a request, including garbage.
+// The bound that docs/INTERNALS.md states: all bytes allocated for a request, including garbage.
 const (
 	allocatedPerByte    = 24
 	allocatedPerElement = 4 << 10

@@ -5,7 +5,7 @@ import { performance } from "./clock.js";
 import type { Codec } from "./codec.js";
 import { RowlockError } from "./errors.js";
 
-// The format, which docs/guides/payload-encryption.md specifies:
+// The format, which docs/INTERNALS.md specifies:
 // mark (8) | version (1) | key ID (8) | nonce (24) | XChaCha20-Poly1305 of the data, with its tag (16)
 const MARK = Buffer.from("f5726f776c6f636b", "hex");
 const VERSION = 1;
