@@ -44,7 +44,6 @@ func TestLimitsForEachKey(t *testing.T) {
 	fixture.Equal(t, "rate", queue.Settings.KeyRate.Tasks, 10)
 }
 
-// #region vendor
 type SyncContact struct{ ID int }
 
 type SyncDeal struct{ ID int }
@@ -52,28 +51,22 @@ type SyncDeal struct{ ID int }
 func (SyncContact) Kind() string { return "sync_contact" }
 func (SyncDeal) Kind() string    { return "sync_deal" }
 
-// #endregion
-
 func TestKindsAndWorkersShareARate(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
-	// #region vendor
 	_, err := c.Queues().Set(ctx, "crm", client.QueueSettings{
 		Rate: client.RateLimit{Tasks: 100, Per: time.Minute, Burst: 1},
 	})
 	if err != nil {
 		panic(err)
 	}
-	// #endregion
 	runCRMWorker[SyncContact](t, c)
 	runCRMWorker[SyncDeal](t, c)
-	// #region vendor
 	crm := []client.Option{client.Queue("crm")}
 	receipts, err := c.EnqueueMany(ctx, []client.NewTask{
 		{Args: SyncContact{ID: 7}, Options: crm},
 		{Args: SyncDeal{ID: 8}, Options: crm},
 	})
-	// #endregion
 	fixture.Check(t, err)
 	var longest time.Duration
 	for _, receipt := range receipts {

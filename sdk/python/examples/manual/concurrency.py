@@ -19,7 +19,6 @@ assert settings["rate"] == {"tasks": 30, "per_seconds": 60, "burst": 1}
 assert settings["key_rate"]["tasks"] == 10
 
 
-# region vendor
 @task(queue="crm")
 def sync_contact(contact_id: int) -> None: ...
 
@@ -29,7 +28,6 @@ def sync_deal(deal_id: int) -> None: ...
 
 
 default_client().queues.set("crm", rate={"tasks": 100, "per_seconds": 60, "burst": 1})
-# endregion
 sync_contact.enqueue(7)
 sync_deal.enqueue(8)
 crm = default_client().queues.get("crm")

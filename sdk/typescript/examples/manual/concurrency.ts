@@ -16,12 +16,10 @@ const { settings } = await client.queues.get("mail");
 assert.deepEqual([settings.maxRunning, settings.keyMaxRunning, settings.keyRate?.tasks], [5, 2, 10]);
 assert.deepEqual(settings.rate, { tasks: 30, per: 60_000, burst: 1 });
 
-// #region vendor
 const syncContact = task<{ id: number }>("sync_contact", { queue: "crm" });
 const syncDeal = task<{ id: number }>("sync_deal", { queue: "crm" });
 
 await client.queues.set("crm", { rate: { tasks: 100, per: "1m", burst: 1 } });
-// #endregion
 await client.enqueueMany([syncContact.of({ id: 7 }), syncDeal.of({ id: 8 })]);
 const crm = await client.queues.get("crm");
 assert.deepEqual([crm.pending, crm.settings.rate?.tasks], [2, 100]);
