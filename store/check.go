@@ -495,7 +495,7 @@ func readLogFiles(d Dir) (*LogStore, error) {
 	if err != nil {
 		return nil, openError(d.Log(), err)
 	}
-	if walk.elsewhere {
+	if walk.inSegments {
 		if err = l.openSegments(wal.OpenReadOnly); err != nil {
 			err = segmentsError{err}
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
@@ -30,26 +29,26 @@ type LogStore struct {
 	options    Options
 	dir        Dir
 	metrics    *logMetrics
-	boltLogger boltErrorLogger // logger of bolt; used with write held
+	boltLogger boltErrorLogger // logger of bolt; used with writeMu held
 
-	// write serializes writes, so that the watchdog never counts the time spent waiting for
+	// writeMu serializes writes, so that the watchdog never counts the time spent waiting for
 	// another write. It guards the next four fields.
-	write   sync.Mutex
+	writeMu sync.Mutex
 	pieces  []raft.Log          // buffer reused by storePieces
 	failed  error               // fatal write error, returned by all later writes
 	conf    map[string]struct{} // keys in the conf bucket
 	rewound uint64              // lowest index written or truncated since a vacuum reset it
 
-	// file guards bolt. It is replaced while holding both write and file, so either lock is
-	// sufficient to read it. Writes use write, and everything else uses file.
-	file sync.RWMutex
-	bolt *raftboltdb.BoltStore
+	// fileMu guards bolt, which is replaced under both writeMu and fileMu, so either lock is
+	// sufficient to read it. Writes use writeMu, and everything else uses fileMu.
+	fileMu sync.RWMutex
+	bolt   *raftboltdb.BoltStore
 
 	segments *wal.Log  // nil if the entries are in bolt
 	sizes    logSizes  // the approximate size of each entry
 	written  busyTimer // the total time spent in writes
 
-	vacuum sync.Mutex // held by a running vacuum
+	vacuumMu sync.Mutex // held by a running vacuum
 }
 
 var (
@@ -105,7 +104,7 @@ func openLog(o Options) (*LogStore, error) {
 	}
 	l.bolt = bolt
 
-	if walk.elsewhere { // raft.db says that the entries are in segments
+	if walk.inSegments {
 		err = l.openSegments(wal.Open)
 	} else {
 		err = wal.Remove(l.dir.Segments()) // left by a conversion, which may have crashed
@@ -140,14 +139,14 @@ func openLogFile(
 
 // Close rejects further writes, waits for a running vacuum to stop, and closes the files.
 func (l *LogStore) Close() error {
-	l.write.Lock()
+	l.writeMu.Lock()
 	if l.failed == nil {
 		l.failed = ErrClosed
 	}
-	l.write.Unlock()
+	l.writeMu.Unlock()
 
-	l.vacuum.Lock()
-	defer l.vacuum.Unlock()
+	l.vacuumMu.Lock()
+	defer l.vacuumMu.Unlock()
 	l.metrics.close()
 	return l.closeFiles()
 }
@@ -166,18 +165,18 @@ func (l *LogStore) closeFiles() (err error) {
 // Written returns the total time spent writing the log up to now, including a write in progress.
 func (l *LogStore) Written(now time.Time) time.Duration { return l.written.until(now) }
 
-// read calls fn with the bolt store, under the file lock and guard.
+// read calls fn with the bolt store, under fileMu and guard.
 func (l *LogStore) read(fn func(*raftboltdb.BoltStore) error) error {
-	l.file.RLock()
-	defer l.file.RUnlock()
+	l.fileMu.RLock()
+	defer l.fileMu.RUnlock()
 	return guard(func() error { return fn(l.bolt) })
 }
 
-// change runs one write under the write lock and the watchdog. Any error other than ErrNoSpace
+// change runs one write under writeMu and the watchdog. Any error other than ErrNoSpace
 // leaves the disk in an unknown state, so all later writes fail with the same error.
 func (l *LogStore) change(op string, fn func() error) error {
-	l.write.Lock()
-	defer l.write.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if l.failed != nil {
 		return l.failed
 	}
@@ -230,24 +229,6 @@ func (l *LogStore) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// storePieces writes entries to bolt.
-func (l *LogStore) storePieces(logs []*raft.Log) error {
-	l.pieces = l.pieces[:0]
-	for _, log := range logs {
-		l.pieces = appendPieces(l.pieces, sealLog(log))
-	}
-	pointers := make([]*raft.Log, len(l.pieces))
-	for i := range l.pieces {
-		pointers[i] = &l.pieces[i]
-	}
-
-	if len(logs) > 0 {
-		l.rewound = min(l.rewound, logs[0].Index)
-	}
-	defer clear(l.pieces) // do not retain the entries' data
-	return l.bolt.StoreLogs(pointers)
-}
-
 // DeleteRange deletes the entries from first to last, inclusive. Deleting a suffix of the log
 // is durable. A recently deleted prefix may reappear after a crash; see wal.Log.DeleteFront.
 func (l *LogStore) DeleteRange(first, last uint64) error {
@@ -279,8 +260,8 @@ func (l *LogStore) GetLog(index uint64, log *raft.Log) error {
 	if errors.Is(err, ErrCorrupt) {
 		// The pieces of an entry are read in separate transactions, so a concurrent deletion or
 		// overwrite can look like corruption. Retry with writes blocked.
-		l.write.Lock()
-		defer l.write.Unlock()
+		l.writeMu.Lock()
+		defer l.writeMu.Unlock()
 		err = l.getLog(index, log)
 	}
 
@@ -298,64 +279,7 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 	if l.segments != nil {
 		return l.getRecord(index, log)
 	}
-
-	var entry raft.Log
-	if err := l.getPiece(pieceIndex(index), &entry); err != nil {
-		return err
-	}
-	size, err := sealedSize(&entry)
-	if err != nil {
-		return err
-	}
-	if len(entry.Data) < size {
-		entry.Data, err = l.joinPieces(index, entry.Data, size)
-		if err != nil {
-			return err
-		}
-	}
-
-	entry.Index >>= pieceBits
-	if err := unsealLog(index, &entry); err != nil {
-		return err
-	}
-	*log = entry
-	return nil
-}
-
-// joinPieces returns the data of an entry, given that of its first piece and the total size.
-func (l *LogStore) joinPieces(index uint64, first []byte, size int) ([]byte, error) {
-	// size is not verified yet, and a damaged one could ask for 1 GiB.
-	const maxPreallocation = 1 << 20
-	data := make([]byte, 0, min(size, maxPreallocation))
-	data = append(data, first...)
-
-	for number := uint64(1); len(data) < size; number++ {
-		var piece raft.Log
-		err := l.getPiece(pieceIndex(index)+number, &piece)
-		empty := err == nil && len(piece.Data) == 0
-		if empty || errors.Is(err, raft.ErrLogNotFound) {
-			return nil, fmt.Errorf("%w: piece %d is missing", ErrCorrupt, number)
-		}
-		if err != nil {
-			return nil, err
-		}
-		data = append(data, piece.Data...)
-	}
-	return data, nil
-}
-
-// getPiece reads one piece of an entry. It reports a decoding error from raft-boltdb as ErrCorrupt.
-func (l *LogStore) getPiece(index uint64, piece *raft.Log) error {
-	err := l.read(func(b *raftboltdb.BoltStore) error { return b.GetLog(index, piece) })
-	switch {
-	case err == nil && piece.Index != index:
-		return fmt.Errorf("%w: it belongs to entry %d", ErrCorrupt, piece.Index>>pieceBits)
-	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrCorrupt):
-		return err
-	case errors.Is(err, bolterrors.ErrDatabaseNotOpen):
-		return ErrClosed
-	}
-	return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	return l.getPieces(index, log)
 }
 
 // FirstIndex returns the index of the oldest entry, or 0 if the log is empty.
@@ -462,47 +386,4 @@ const logOverhead = 128
 // logSize returns the approximate size of an entry on disk in bytes.
 func logSize(log *raft.Log) uint64 {
 	return uint64(len(log.Data)+len(log.Extensions)) + logOverhead
-}
-
-// In raft.db, entries are split into pieces. bbolt never splits a leaf with four or fewer
-// values, however large they are, so appending a whole entry of 256 KiB would rewrite four or
-// five such entries. Each piece has its own raft-boltdb index, with the entry's index in the
-// high bits and the piece number in the low pieceBits bits. The first piece also holds the
-// entry's other fields.
-const (
-	// pieceBits allows entries of almost 1 GiB, and leaves 48 bits for the entry's index.
-	pieceBits = 16
-
-	// pieceSize is the maximum number of data bytes in a piece. An encoded piece stays below 16
-	// KiB, because the encoding buffer grows by doubling, and so that a leaf of two pieces fits
-	// its pages. Readers accept pieces of any size.
-	pieceSize = 16<<10 - 256
-
-	// maxLogIndex is the largest index of an entry.
-	maxLogIndex = 1<<(64-pieceBits) - 1
-)
-
-// pieceIndex returns the raft-boltdb index of an entry's first piece.
-func pieceIndex(index uint64) uint64 { return index << pieceBits }
-
-// lastPieceIndex returns the largest raft-boltdb index that a piece of the entry can have.
-func lastPieceIndex(index uint64) uint64 { return index<<pieceBits | (1<<pieceBits - 1) }
-
-// appendPieces splits a sealed entry into pieces and appends them to pieces. They share the
-// entry's data.
-func appendPieces(pieces []raft.Log, sealed raft.Log) []raft.Log {
-	rest := sealed.Data
-	piece := sealed // the first piece keeps the other fields, even if there is no data
-	piece.Index = pieceIndex(sealed.Index)
-	for {
-		size := min(pieceSize, len(rest))
-		piece.Data = rest[:size]
-		pieces = append(pieces, piece)
-
-		rest = rest[size:]
-		if len(rest) == 0 {
-			return pieces
-		}
-		piece = raft.Log{Index: piece.Index + 1}
-	}
 }

@@ -106,9 +106,9 @@ func (l *LogStore) FileBytes() uint64 {
 
 // FreeBytes returns the approximate number of unused bytes in the log's files.
 func (l *LogStore) FreeBytes() uint64 {
-	l.file.RLock()
+	l.fileMu.RLock()
 	free := uint64(l.bolt.Stats().FreeAlloc)
-	l.file.RUnlock()
+	l.fileMu.RUnlock()
 	if l.segments != nil {
 		if size, used := uint64(l.segments.Size()), l.Bytes(); size > used {
 			free += size - used

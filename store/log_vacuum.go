@@ -23,10 +23,10 @@ import (
 // ErrClosed or the context's error, the log is unchanged. Any other error may have left the disk in an unknown state. In that case all
 // later writes fail, and the process must exit.
 func (l *LogStore) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
-	if !l.vacuum.TryLock() {
+	if !l.vacuumMu.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
 	}
-	defer l.vacuum.Unlock()
+	defer l.vacuumMu.Unlock()
 	r, err := l.vacuumFile(ctx, o)
 	if err != nil {
 		return VacuumResult{}, fmt.Errorf("vacuum raft log: %w", err)
@@ -79,8 +79,8 @@ func (v *logVacuum) run(ctx context.Context) error {
 }
 
 func (v *logVacuum) begin() error {
-	v.log.write.Lock()
-	defer v.log.write.Unlock()
+	v.log.writeMu.Lock()
+	defer v.log.writeMu.Unlock()
 	v.log.rewound = math.MaxUint64
 	return v.log.failed
 }
@@ -138,10 +138,10 @@ func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 
 // discardStale removes the entries from the copy that the log has overwritten or deleted since the previous call.
 func (v *logVacuum) discardStale() error {
-	v.log.write.Lock()
+	v.log.writeMu.Lock()
 	rewound, failed := v.log.rewound, v.log.failed
 	v.log.rewound = math.MaxUint64
-	v.log.write.Unlock()
+	v.log.writeMu.Unlock()
 	if failed != nil {
 		return failed
 	}
@@ -253,8 +253,8 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	if err := v.catchUp(ctx, func() error { return nil }); err != nil {
 		return err
 	}
-	l.write.Lock()
-	defer l.write.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if l.failed != nil {
 		return l.failed
 	}
@@ -266,9 +266,9 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	if err := os.Rename(v.path, l.dir.Log()); err != nil {
 		return err
 	}
-	l.file.Lock()
+	l.fileMu.Lock()
 	unused, l.bolt = l.bolt, v.fresh
-	l.file.Unlock()
+	l.fileMu.Unlock()
 	if err := disk.Sync(filepath.Dir(l.dir.Log())); err != nil {
 		l.failed = err
 		return err
@@ -290,7 +290,7 @@ type logWalk struct {
 	sizes      *logSizes
 	keys       map[string]struct{} // receives the keys of the conf bucket
 	logs, conf bool
-	elsewhere  bool // whether the entries are in segments
+	inSegments bool // whether the entries are in segments
 }
 
 func (w *logWalk) Bucket(name string) (int, error) {
@@ -302,7 +302,7 @@ func (w *logWalk) Bucket(name string) (int, error) {
 		w.conf = true
 		return maxConf, nil
 	case bucketElsewhere:
-		w.elsewhere = true
+		w.inSegments = true
 		return 0, nil
 	}
 	return 0, fmt.Errorf("%w: not a raft log: unknown bucket %q", ErrCorrupt, name)

@@ -230,9 +230,9 @@ func TestLogVacuumRewoundAndCompacted(t *testing.T) {
 	var err error
 	v.fresh, err = openLogFile(v.path, boltOptions(l.options.reserve()), &logWalk{sizes: &logSizes{}, keys: map[string]struct{}{}})
 	must(t, err)
-	l.write.Lock()
+	l.writeMu.Lock()
 	err = v.finishCopy()
-	l.write.Unlock()
+	l.writeMu.Unlock()
 	must(t, errors.Join(err, v.fresh.Close()))
 	if v.first != 7 || v.last != 8 {
 		t.Errorf("the copy holds entries %d to %d, want 7 to 8", v.first, v.last)
@@ -288,8 +288,8 @@ func TestFailedLogVacuumChangesNothing(t *testing.T) {
 	must(t, l.StoreLog(entry(21, 100)))
 	v = &logVacuum{log: l, path: v.path, pace: newPace(unthrottled(nil), 1<<20)}
 	v.pace.step = func() {
-		l.write.Lock()
-		defer l.write.Unlock()
+		l.writeMu.Lock()
+		defer l.writeMu.Unlock()
 		l.failed = ErrClosed
 	}
 	if err := v.run(t.Context()); !errors.Is(err, ErrClosed) {

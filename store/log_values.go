@@ -30,10 +30,10 @@ func (l *LogStore) SetAll(values ...LogValue) error {
 		if err != nil { // raft.db is unchanged, and a member must be able to vote without space for a copy
 			return l.updateFile(values)
 		}
-		l.file.Lock()
+		l.fileMu.Lock()
 		old := l.bolt
 		l.bolt = fresh
-		l.file.Unlock()
+		l.fileMu.Unlock()
 		return errors.Join(old.Close(), disk.Sync(string(l.dir)))
 	})
 }
@@ -65,8 +65,8 @@ func (l *LogStore) replaceFile(values []LogValue) (*raftboltdb.BoltStore, error)
 
 // updateFile reopens raft.db with syncing enabled, and writes values in place.
 func (l *LogStore) updateFile(values []LogValue) error {
-	l.file.Lock()
-	defer l.file.Unlock()
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
 	if err := l.bolt.Close(); err != nil {
 		return err
 	}
