@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -25,7 +24,8 @@ import (
 // The state machine records the results under that identity, and replays them for a retry.
 //
 //   - A part is a run of the request's tasks that fits in one log entry. Each part is one command
-//     with its own recorded result, so a request is not atomic.
+//     with its own recorded result, so a request is not atomic. (fault.Part is unrelated: it
+//     converts an error to the status of one task.)
 //   - A round is one proposal of a part. Another is needed if a task depends on a parent that has
 //     finished, because the state machine cannot read the history; see completePart.
 //   - The remainder of a replayed part is the tasks that were refused by a full or draining queue,
@@ -57,6 +57,7 @@ func (s *taskService) Enqueue(
 
 	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
+		// A client resends a refused request under a new identity, which would repeat applied parts.
 		return nil, node.NeverRefused(ctx, err)
 	}
 	for _, part := range replayed {
@@ -65,6 +66,7 @@ func (s *taskService) Enqueue(
 		}
 	}
 
+	// A taken unique key must not reveal a task in a queue that the caller may not see.
 	hideHolders(permit.From(ctx), req.GetTasks(), reply)
 	return &pb.EnqueueResponse{Results: reply}, nil
 }
@@ -96,6 +98,7 @@ func (s *taskService) enqueueParts(
 	}
 	results, err := node.Submit(ctx, s.node, commands, false /* urgent */)
 	if err != nil {
+		// If a restore interrupted the request, its ID makes it safe for the client to retry.
 		return nil, nil, node.OnceMore(err, hasID)
 	}
 
@@ -143,6 +146,7 @@ func (s *taskService) tasksToEnqueue(
 		return nil, err
 	}
 
+	// Mark the tasks that a running handler adds, because quotas leave extra room for them.
 	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
 	return tasks, nil
 }
@@ -309,13 +313,13 @@ func (s *taskService) completePart(
 ) error {
 	var refusals map[int]error // by index in tasks
 	for round := 1; res.Code == task.ResolveAgain && round < maxRounds; round++ {
-		open, refused, err := s.resolve(ctx, tasks)
+		accepted, refused, err := s.resolve(ctx, tasks)
 		if err != nil {
 			return err
 		}
 
 		// Propose even if no task is left, because a retried request has a recorded result.
-		command := call.command(part, open)
+		command := call.command(part, accepted)
 		results, err := node.Submit(ctx, s.node, []task.Command{command}, false /* urgent */)
 		if err != nil {
 			return err
@@ -407,10 +411,10 @@ func setResult(r *pb.EnqueueResult, item *task.Item) {
 // complete.
 func (s *taskService) resolve(
 	ctx context.Context, tasks []task.NewTask,
-) (open []task.NewTask, refusals map[int]error, err error) {
+) (accepted []task.NewTask, refusals map[int]error, err error) {
 	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		parents := newParentResolver(v, maxParentResultBytes)
-		open = make([]task.NewTask, 0, len(tasks))
+		accepted = make([]task.NewTask, 0, len(tasks))
 		refusals = map[int]error{}
 
 		for i := range tasks {
@@ -422,97 +426,9 @@ func (s *taskService) resolve(
 				refusals[i] = refusal
 				continue
 			}
-			open = append(open, tasks[i])
+			accepted = append(accepted, tasks[i])
 		}
 		return nil
 	})
-	return open, refusals, err
-}
-
-// fullQueues builds the queue_full statuses of a request, once per queue.
-type fullQueues struct {
-	node   node.Inspector
-	byName map[string]*fullQueue
-
-	quota       error // the latest refusal by a quota, which consecutive tasks share
-	quotaStatus *pb.Status
-}
-
-// fullQueue is a queue, with the status of the tasks that would fit once it has room.
-type fullQueue struct {
-	task.Queue
-	status *pb.Status
-}
-
-// overQuota returns the status for a task that a quota has refused.
-func (f *fullQueues) overQuota(why error) *pb.Status {
-	if !errors.Is(why, f.quota) {
-		f.quota = why
-		f.quotaStatus = fault.Part(why)
-	}
-	return f.quotaStatus
-}
-
-// refusal returns the queue_full status for a task, including its queue's current usage.
-func (f *fullQueues) refusal(t *task.NewTask) *pb.Status {
-	full := f.lookUp(t.Queue)
-	limit := full.Settings.MaxBytes
-	if limit == 0 || uint64(len(t.Payload)) <= limit {
-		return full.status
-	}
-
-	// The outbox's relay recognizes this wording.
-	remedy := fmt.Sprintf("a payload of %d bytes can never fit: make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))
-	return fault.Part(queueFull(&full.Queue, remedy))
-}
-
-// lookUp returns a queue, which it reads from the state machine on first use.
-func (f *fullQueues) lookUp(name string) *fullQueue {
-	if full, ok := f.byName[name]; ok {
-		return full
-	}
-
-	const remedy = "wait for tasks to finish, or raise the limit with 'rowlock queue set'"
-	full := &fullQueue{}
-	f.node.Machine(func(m *task.Machine) { full.Queue, _ = m.Queue(name) })
-	full.status = fault.Part(queueFull(&full.Queue, remedy))
-
-	if f.byName == nil {
-		f.byName = map[string]*fullQueue{}
-	}
-	f.byName[name] = full
-	return full
-}
-
-// queueFull returns the error for a queue without room, with its usage of each limit that is set.
-func queueFull(queue *task.Queue, remedy string) error {
-	tasks := liveTasks(queue)
-	maxTasks := queue.Settings.MaxTasks
-	maxBytes := queue.Settings.MaxBytes
-
-	var usage []string
-	if maxTasks > 0 {
-		usage = append(usage, fmt.Sprintf("%d of at most %d tasks (max_tasks)", tasks, maxTasks))
-	}
-	if maxBytes > 0 {
-		usage = append(usage,
-			fmt.Sprintf("%d of at most %d bytes of payloads (max_bytes)", queue.Bytes, maxBytes))
-	}
-
-	atMaxTasks := maxTasks > 0 && tasks >= maxTasks
-	atMaxBytes := maxBytes > 0 && queue.Bytes >= maxBytes
-	problem := "has too little free capacity"
-	if atMaxTasks || atMaxBytes {
-		problem = "is full"
-	}
-	return fault.New(codes.ResourceExhausted, "queue_full", "queue %q %s: it has %s; %s",
-		queue.Name, problem, strings.Join(usage, " and "), remedy)
-}
-
-// liveTasks returns the number of tasks that count toward a queue's max_tasks.
-func liveTasks(q *task.Queue) uint64 {
-	return q.Live[task.Scheduled] +
-		q.Live[task.Blocked] +
-		q.Live[task.Pending] +
-		q.Live[task.Running]
+	return accepted, refusals, err
 }

@@ -4,7 +4,8 @@ import "fmt"
 
 // A task changes its state in three steps: leave takes it out of the list for its old state, the
 // caller sets the fields of the new state, and transit enters that state. toPending, toScheduled,
-// toDeadLetter and toFinished do all three.
+// toDeadLetter and toFinished do all three. doc.go describes a task's record, its extra and its
+// cold fields.
 //
 // Invariants, between transitions:
 //   - queue.live counts each live task under its state.
@@ -42,30 +43,48 @@ func (m *Machine) transit(slot slot, rec *record, to State) {
 		panic(fmt.Sprintf("task: %v: no transition from %v to %v", rec.id, from, to))
 	}
 
-	// These steps see the task in its old state.
+	m.beforeTransition(slot, rec, from, to)
+	m.changeState(slot, rec, from, to)
+	m.enterState(slot, rec, from, to)
+}
+
+// beforeTransition has the steps of transit that must see the task in its old state.
+func (m *Machine) beforeTransition(slot slot, rec *record, from, to State) {
 	m.touch(slot, rec)
 	m.chargeBytes(rec, to)
+
+	// A rank orders a task relative to purges and cascades, which span several entries. A task that
+	// starts waiting again gets a new rank, so that those in progress skip it.
 	if m.needsNewRank(rec, from, to) {
 		blockedAgain := from == DeadLetter && to == Blocked
 		m.rerank(rec, blockedAgain)
 	}
+
+	// A member is a task of a workflow, which counts its tasks by state.
 	if rec.flags&flagMember != 0 {
 		m.countMember(rec, from, to)
 	}
 	if to == None {
 		m.retainOutcome(rec, None, nil)
 	}
+
 	queue := m.queueOf(rec)
 	dropsBelowLimit := from == Running && queue.live[Running] == uint64(queue.settings.MaxRunning)
 	if dropsBelowLimit && queue.live[Pending] > 0 {
 		m.announce(queue)
 	}
+
+	// A kept key is a unique key that a dead letter has released, but whose messages it still
+	// receives. Only dead letters have one.
 	if from == DeadLetter {
 		m.dropKeptKey(slot, rec)
 	}
 	m.releaseSingleton(rec, to)
+}
 
-	// Change the state, and everything that counts tasks by state.
+// changeState is the step of transit that sets the state, and updates the counts by state.
+func (m *Machine) changeState(slot slot, rec *record, from, to State) {
+	queue := m.queueOf(rec)
 	queue.live[from]--
 	queue.live[to]++
 	m.updateSummary(slot, rec, to)
@@ -73,17 +92,25 @@ func (m *Machine) transit(slot slot, rec *record, to State) {
 	m.recheckWaiters(queue)
 	m.touchQueue(queue)
 	rec.state = to
+
+	// A task is unreached if its worker could not deliver it to the handler. The queue's health
+	// considers only those that can still run, so a dead letter leaves the index until its retry.
 	if to == DeadLetter || to == None || to.Finished() {
 		queue.unreached.set(slot, 0)
 	} else if from == DeadLetter {
 		queue.unreached.set(slot, m.indexedSince(rec))
 	}
+
 	m.emit(rec, from, to)
 	if rec.flags&(flagBatch|flagJoined) != 0 {
 		m.countInBatches(rec, from, to)
 	}
+}
 
-	// Enter the new state.
+// enterState is the step of transit that adds a task to the lists of its new state and sets its
+// timer, or removes a task that has ended.
+func (m *Machine) enterState(slot slot, rec *record, from, to State) {
+	queue := m.queueOf(rec)
 	switch to {
 	case Pending:
 		m.link(slot, rec)
@@ -91,7 +118,7 @@ func (m *Machine) transit(slot slot, rec *record, to State) {
 	case Running:
 		m.sessions.link(&m.tasks, slot, rec)
 		queue.running.add(&m.tasks, slot)
-		m.occupy(rec)
+		m.occupy(rec) // count it as running under its singleton key and fair key
 	case DeadLetter:
 		m.expiry.watch(m, rec)
 		if from != None { // an imported dead letter has no side effects
@@ -157,7 +184,7 @@ func (m *Machine) leave(slot slot, rec *record) {
 		m.chargeSlotTime(rec)
 		m.vacate(rec)
 		if rec.flags&flagJournal != 0 {
-			m.settleUndone(rec, false)
+			m.settleUndone(rec, false /* restore */)
 		}
 	case Blocked:
 		for _, parent := range m.coldOf(rec).waits {
@@ -179,10 +206,13 @@ func (s *slab) deadline(rec *record) Time {
 		}
 		return x.at
 	case Pending: // at is the end of a sticky reservation
-		if x.at != 0 && x.expires != 0 {
-			return min(x.at, x.expires)
+		if x.at == 0 {
+			return x.expires
 		}
-		return x.at + x.expires // at most one of them is set
+		if x.expires == 0 {
+			return x.at
+		}
+		return min(x.at, x.expires)
 	case Blocked:
 		if x.reason.Suspended() { // at is the deadline of the wait
 			return x.at
