@@ -92,6 +92,25 @@ func TestPutNamesAnOutdatedTaskOfAWorkflowOrBatch(t *testing.T) {
 	}
 }
 
+func TestPutNamesAnOutdatedSecondDeadLetter(t *testing.T) {
+	simulateMember(t, func(_ *testing.T, m *member) {
+		tasks := []*pb.NewTask{
+			{Queue: "q", Payload: []byte("a"), MaxAttempts: 1},
+			{Queue: "q", Payload: []byte("b"), MaxAttempts: 1},
+			{Queue: "q", Payload: []byte("keeps the run open")},
+		}
+		put := &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
+		m.warnsOfPut(put, "")
+		m.trigger("s")
+		session := m.session("q")
+		m.failWith(m.leaseNext(session), "boom")
+		second := m.leaseNext(session)
+		m.failWith(second, "boom")
+		tasks[1].Payload = []byte("corrected")
+		m.warnsOfPut(put, "rowlock task retry "+second.GetId()+" --payload")
+	})
+}
+
 func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		pause := func() *pb.PauseScheduleResponse {

@@ -45,30 +45,43 @@ type taskForm struct {
 
 // FirstDrift returns the first of some live tasks of a run that s would not create now. s may be a definition that is not stored.
 func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
-	if len(ids) == 0 {
-		return Drift{}, false
-	}
 	tick := tickRef{schedule: s.Name, nominal: run.Nominal}
-	current := s.formsAt(tick)
+	var current map[taskForm]bool // built on demand, because that expands every template
 	for _, id := range ids {
 		r := m.tasks.at(m.index.get(id))
-		form := m.formOf(r)
-		if current[form] || m.wasAddedToBatch(r, run) {
+		if m.wasAddedToBatch(r, run) {
 			continue
 		}
-		template := m.templateFor(s, run, r)
-		if template == nil {
-			return Drift{ID: id, Removed: true}, true
+		form := m.formOf(r)
+		drift := s.driftFrom(m.templateFor(s, run, r), tick, form)
+		if drift == (Drift{}) {
+			continue
 		}
-		drift := Drift{ID: id}
-		drift.Kind = form.kind != template.Kind
-		drift.Payload = !slices.Contains(s.Policy.payloadDigests(template, tick), form.payload)
-		if form.queue != template.Queue {
-			drift.NewQueue = template.Queue
+		if form.ref == "" { // a task without a name may match a template in another position
+			if current == nil {
+				current = s.formsAt(tick)
+			}
+			if current[form] {
+				continue
+			}
 		}
+		drift.ID = id
 		return drift, true
 	}
 	return Drift{}, false
+}
+
+// driftFrom compares a task with its template, which may be nil. The result has no ID, and is zero if they match.
+func (s *Schedule) driftFrom(template *NewTask, tick tickRef, form taskForm) (drift Drift) {
+	if template == nil {
+		return Drift{Removed: true}
+	}
+	drift.Kind = form.kind != template.Kind
+	drift.Payload = !slices.Contains(s.Policy.payloadDigests(template, tick), form.payload)
+	if form.queue != template.Queue {
+		drift.NewQueue = template.Queue
+	}
+	return drift
 }
 
 // formsAt returns the forms of all tasks of a tick. They are a set, so that the order of a batch's tasks does not matter.

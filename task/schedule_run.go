@@ -268,8 +268,9 @@ type RunTasks struct {
 	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or a task became a dead letter.
 	Retries     []RunRetry
 	LastFailure Time
-	// LastDeath is when a task last became a dead letter.
-	LastDeath Time
+	// DeadLetters lists every dead letter. LastDeath is when a task last became one.
+	DeadLetters []ID
+	LastDeath   Time
 	// Starts has the time at which each running task was leased.
 	Starts []Time
 }
@@ -337,6 +338,7 @@ func (t *RunTasks) note(r *record, x *extra) {
 	switch r.state {
 	case DeadLetter:
 		t.Dead, t.LastFailure = first(t.Dead, r.id), max(t.LastFailure, x.at)
+		t.DeadLetters = append(t.DeadLetters, r.id)
 		t.LastDeath = max(t.LastDeath, x.at)
 	case Running:
 		t.Running = first(t.Running, r.id)

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -35,8 +36,9 @@ func (e *Examiner) PauseWarning(s *task.Schedule) string {
 	return ""
 }
 
-// unfinishedRuns returns the oldest and the recent open runs, and the failed runs whose retry has failed too, oldest first.
-func (x *scheduleExam) unfinishedRuns() (runs []*period) {
+// unfinishedRuns returns the oldest and the recent open runs, and the failed runs that are retrying again, oldest first.
+// It omits the runs that were created after createdBy, without reading their tasks.
+func (x *scheduleExam) unfinishedRuns(createdBy task.Time) (runs []*period) {
 	if x.oldest.open {
 		runs = append(runs, &x.oldest)
 	}
@@ -45,8 +47,9 @@ func (x *scheduleExam) unfinishedRuns() (runs []*period) {
 			runs = append(runs, p)
 		}
 	}
+	runs = slices.DeleteFunc(runs, func(run *period) bool { return run.Created > createdBy })
 	for _, run := range x.ended {
-		if run.State != task.DeadLetter {
+		if run.State != task.DeadLetter || run.Created > createdBy {
 			continue
 		}
 		if tasks := x.RunTasks(run.ID, run.Group); tasks.Retrying != 0 {
@@ -62,7 +65,8 @@ func (x *scheduleExam) retriesInPause() []leftover {
 	if !x.of.Paused {
 		return nil
 	}
-	runs := slices.DeleteFunc(x.unfinishedRuns(), func(run *period) bool { return run.tasks.Retrying == 0 && run.tasks.Deferred == 0 })
+	runs := x.unfinishedRuns(math.MaxInt64)
+	runs = slices.DeleteFunc(runs, func(run *period) bool { return run.tasks.Retrying == 0 && run.tasks.Deferred == 0 })
 	if len(runs) == 0 {
 		return nil
 	}
@@ -78,10 +82,8 @@ func (x *scheduleExam) retriesInPause() []leftover {
 
 // outdatedRuns describes the runs with a task that has failed or lacks a worker, and whose payload, kind or queue is outdated.
 func (x *scheduleExam) outdatedRuns() (found []leftover) {
-	for _, run := range x.unfinishedRuns() {
-		if run.Created > x.of.UpdatedAt { // any difference is an operator's correction of the task
-			continue
-		}
+	// In a run that is newer than the definition, any difference is an operator's correction of the task.
+	for _, run := range x.unfinishedRuns(x.of.UpdatedAt) {
 		drift, ok := x.FirstDrift(x.of, &run.Run, x.troubledTasks(&run.tasks))
 		if !ok {
 			continue
@@ -95,7 +97,7 @@ func (x *scheduleExam) outdatedRuns() (found []leftover) {
 
 // troubledTasks returns the tasks of a run that have failed, have not reached their handler or lack a worker.
 func (x *scheduleExam) troubledTasks(tasks *task.RunTasks) []task.ID {
-	ids := []task.ID{tasks.Dead, tasks.Deferred}
+	ids := append(slices.Clone(tasks.DeadLetters), tasks.Deferred)
 	for _, retry := range tasks.Retries {
 		ids = append(ids, retry.ID)
 	}
