@@ -14,23 +14,27 @@ import (
 func (s *scope) pollSignals(w *wait) bool {
 	j, now := s.journal, time.Now()
 	j.mu.Lock()
-	slots := s.pollableSlots()
-	due := len(slots) > 0 && now.Sub(s.polled) >= maxPoll
-	if due {
+	var slots []*slot
+	if now.Sub(s.polled) >= maxPoll { // every parked wait calls this, but only one per interval collects the slots
 		s.polled = now
+		slots = s.pollableSlots()
 	}
 	j.mu.Unlock()
-	if due {
+	if len(slots) > 0 {
 		j.refresh(&wait{slots: slots, due: now})
 	}
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	end, over := w.end()
-	return over && len(slots) > 0 && !slices.ContainsFunc(s.parked, func(other *wait) bool {
+	if !over {
+		return false
+	}
+	overtakes := slices.ContainsFunc(s.parked, func(other *wait) bool {
 		otherEnd, otherOver := other.end()
 		return otherOver && otherEnd.Before(end)
 	})
+	return !overtakes && len(s.pollableSlots()) > 0
 }
 
 // pollableSlots returns the slots of the parked waits that a signal can end. It returns none if a wait may have ended unseen: a child's
