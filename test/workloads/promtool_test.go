@@ -74,16 +74,20 @@ func checkRules(t *testing.T, series scrapes) {
 	expect := func(query string, samples ...object) {
 		checks = append(checks, object{"expr": query, "eval_time": fmt.Sprint(*minutes, "m"), "exp_samples": samples})
 	}
-	var broken []string
+	broken := map[string][]string{} // by the label that names them
 	for _, w := range workloads {
 		if w.alert != "" {
-			broken = append(broken, w.queue)
+			label := w.subject()
+			broken[label] = append(broken[label], w.queue)
 			left := *minutes - w.from
-			expect(fmt.Sprintf(`sum(count_over_time(ALERTS{alertstate="firing", alertname=%q, queue=%q}[%dm30s]))`, w.alert, w.queue, left),
+			expect(fmt.Sprintf(`sum(count_over_time(ALERTS{alertstate="firing", alertname=%q, %s=%q}[%dm30s]))`, w.alert, label, w.queue, left),
 				object{"labels": "{}", "value": left + 1})
 		}
 	}
-	others := fmt.Sprintf(`alertstate="firing", queue!~%q`, strings.Join(broken, "|"))
+	others := `alertstate="firing"`
+	for label, names := range broken {
+		others += fmt.Sprintf(", %s!~%q", label, strings.Join(names, "|"))
+	}
 	expect(fmt.Sprintf(`count_over_time(ALERTS{%s}[1d] offset %dm)`, others, *minutes-restartAt))
 	expect(fmt.Sprintf(`count_over_time(ALERTS{%s, alertname!="RowlockHighErrorRate"}[1d])`, others)) // requests fail during the restart
 

@@ -44,6 +44,14 @@ func (q *queue) scheduleEvery(period time.Duration) {
 	q.check(err)
 }
 
+// acknowledge acknowledges the problems of the queue's schedule.
+func (q *queue) acknowledge() {
+	s, err := q.app.Schedules().Get(q.ctx, q.name)
+	if q.check(err) {
+		q.check(q.app.Schedules().Acknowledge(q.ctx, q.name, s.Health.LatestProblemAt, ""))
+	}
+}
+
 // enqueue adds n tasks, whose payloads count from 0.
 func (q *queue) enqueue(n int, options ...client.Option) {
 	tasks, options := make([]client.NewTask, n), append(options, client.Queue(q.name))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
@@ -30,6 +31,16 @@ type workload struct {
 }
 
 const failing, hung, stuck = "RowlockQueueFailing", "RowlockHandlersHung", "RowlockQueueStuck"
+
+const scheduleUnhealthy = "RowlockScheduleUnhealthy"
+
+// subject returns what the alert is about, which is both its label and the doctor's check.
+func (w workload) subject() string {
+	if w.alert == scheduleUnhealthy {
+		return "schedule"
+	}
+	return "queue"
+}
 
 var workloads = []workload{
 	// Broken.
@@ -57,6 +68,20 @@ var workloads = []workload{
 			return errDown
 		})
 		q.enqueue(11)
+	}},
+	{queue: "acknowledged-run-hangs", alert: scheduleUnhealthy, from: 30, finding: "blocked", start: func(q *queue) {
+		var acknowledged atomic.Bool
+		q.work(1, func(ctx context.Context, _ *worker.RawTask) error {
+			if acknowledged.Load() {
+				return sleep(ctx, 7*day)
+			}
+			return errDown
+		})
+		q.scheduleEvery(5 * time.Minute)
+		time.AfterFunc(8*time.Minute, func() {
+			q.acknowledge()
+			acknowledged.Store(true)
+		})
 	}},
 	{queue: "every-task-gets-422", alert: failing, from: 30, finding: "failing", start: func(q *queue) {
 		q.post(q.endpoint(http.StatusUnprocessableEntity))

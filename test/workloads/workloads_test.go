@@ -95,7 +95,7 @@ func checkDoctor(t *testing.T, minute int, findings []doctor.Finding) {
 	for _, w := range workloads {
 		var found []string
 		for _, f := range findings {
-			if f.Check == "queue" && f.Subject == w.queue {
+			if f.Check == w.subject() && f.Subject == w.queue {
 				found = append(found, f.Found)
 			}
 		}
