@@ -296,11 +296,41 @@ func TestRetryStartsOnlyTheOldestRun(t *testing.T) {
 	call(t, "PUT", address, "", definition+`}`, "")
 	s.click(t, "Retry the oldest failed run")
 	s.see(t, "22 later failed runs will remain")
+	s.see(t, "After a newer run succeeds, use Retry in")
 	s.confirmRetry(t)
 	s.awaitAPI(t, "tasks?queue=books", `r.tasks.flatMap((task, i) => task.state === "pending" ? [i] : [])`, "1")
 	s.visit(t, "#/schedules/close")
 	s.click(t, "Retry the oldest failed run")
 	s.see(t, "It is already being retried")
+	s.quiet(t)
+}
+
+func TestRetryRunThatHasNotReachedItsHandler(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	var fixed atomic.Bool
+	startWorker(t, s.client, worker.Config{Queues: map[string]int{"books": 1}}, handlers{
+		worker.AnyKind: func(_ context.Context, task *worker.RawTask) error {
+			if fixed.Load() {
+				return nil
+			}
+			task.Unreached("the endpoint is down")
+			return worker.Snooze(time.Hour)
+		},
+	})
+	for name, template := range map[string]string{
+		"close":    `"task": {"queue": "books"}`,
+		"workflow": `"workflow": {"tasks": [{"ref": "a", "queue": "books"}]}`,
+	} {
+		fixed.Store(false)
+		call(t, "PUT", s.url+"v1/schedules/"+name, "", `{"spec": {"expression": "`+nightly(0)+`"}, `+template+`}`, "")
+		call(t, "POST", s.url+"v1/schedules/"+name+":trigger", "", `{}`, "")
+		s.visit(t, "#/schedules/"+name)
+		s.click(t, "Retry the waiting run")
+		fixed.Store(true)
+		s.confirmRetry(t)
+		s.awaitAPI(t, "schedules/"+name, `r.schedule.health.last_run.outcome`, "succeeded")
+	}
 	s.quiet(t)
 }
 

@@ -13,7 +13,7 @@ import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form"
 import { ScheduleHistory } from "../schedule/history";
 import { AcknowledgeButton, PauseButton } from "../schedule/notes";
 import { describe } from "../schedule/preview";
-import { RetryButton } from "../schedule/retry";
+import { RetryButton, RetryDeferredButton } from "../schedule/retry";
 import { RunLegend, RunStrip, RunSummary } from "../schedule/runs";
 import { TriggerButton } from "../schedule/trigger";
 import { useUnhealthySchedules } from "../schedule/unhealthy";
@@ -256,6 +256,7 @@ function One({ name }: { name: string }) {
         <>
           <AcknowledgeButton of={s} />
           <RetryButton of={s} />
+          <RetryDeferredButton of={s} />
           <TriggerButton of={s} />
           <Button needs="BackfillSchedule" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill

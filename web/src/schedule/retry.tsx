@@ -5,8 +5,10 @@ import { isScoped } from "../access";
 import { get } from "../api";
 import { plural, quote } from "../format";
 import { Explanation } from "../health/verdict";
+import { isSuspended } from "../journal/entries";
 import { operate } from "../operate";
-import type { Schedule, ScheduleRun, Task } from "../schema";
+import { useGet } from "../query";
+import type { Schedule, ScheduleRun, Selection, Task } from "../schema";
 import { dayTime } from "../time";
 import { ActionButton } from "../ui/action";
 import { note } from "../ui/notes";
@@ -25,8 +27,8 @@ function failedRuns(s: Schedule): Run[] {
   return (s.health?.recent_runs ?? []).filter((r) => r.outcome === "retrying" || (r.outcome === "failed" && idOf(r) > success));
 }
 
-/** Bounds the wait for the dialog to about five pages of tasks. */
-const maxTasks = 5000;
+/** Bounds the wait for the dialog. */
+const maxPages = 5;
 
 /**
  * Returns the live tasks of the failed runs, oldest first. The health is not enough: it has only the last 20 runs, and keeps those whose
@@ -40,11 +42,13 @@ async function readFailedTasks(s: Schedule): Promise<{ tasks: Task[]; complete: 
   const where = `schedule == ${quote(s.name)} && id >= ${quote(from)}`;
   const tasks: Task[] = [];
   let cursor = "";
+  let pages = 0;
   do {
     const page = await get("tasks", { where, cursor, limit: 1000, omit_payload: true });
     tasks.push(...page.tasks.filter((t) => failed.includes(idOf(runOf(t))) || failedEarlier(t)));
     cursor = page.next_cursor;
-  } while (cursor && tasks.length < maxTasks);
+    pages++;
+  } while (cursor && pages < maxPages);
   return { tasks, complete: !cursor };
 }
 
@@ -90,6 +94,7 @@ async function retryOldest(s: Schedule) {
   const { tasks, complete } = await readFailedTasks(s);
   const runs = tasks.map(runOf);
   const [oldest] = runs;
+  if (!oldest && !complete) return note(`${s.name} has too many tasks to search. Retry the run from the schedule's history.`, true);
   if (!oldest) return note(`No failed run of ${s.name} has a task left to retry.`, true);
   const own = tasks.filter((t) => idOf(runOf(t)) === idOf(oldest));
   const others = new Set(runs.map(idOf)).size - 1;
@@ -98,6 +103,7 @@ async function retryOldest(s: Schedule) {
   if (others > 0) {
     remarks.push(
       `${complete ? "" : "At least "}${plural(others, "later failed run")} will remain: retry the next when this one has ended.`,
+      "After a newer run succeeds, use Retry in the schedule's history.",
     );
   }
   if (own.some((t) => t.state === "dead_letter")) remarks.push("New ticks do not wait for a retried dead letter.");
@@ -120,6 +126,26 @@ export function RetryButton({ of: s, run, small = false }: { of: Schedule; run?:
       run={async () => (oldestOnly ? retryOldest(s) : retry(s, runs, queue))}
     >
       {run ? "Retry" : `Retry ${what}`}
+    </ActionButton>
+  );
+}
+
+/** Retries a run that has not reached its handler. The health reports it only as waiting, so this reads its task: not for lists. */
+export function RetryDeferredButton({ of: s }: { of: Schedule }) {
+  const id = s.health?.task_id;
+  const waiting = s.health?.recent_runs.some((r) => r.outcome === "waiting");
+  return id && waiting ? <RetryDeferredTask key={id} id={id} schedule={s.name} /> : null;
+}
+
+function RetryDeferredTask({ id, schedule }: { id: string; schedule: string }) {
+  const task = useGet("tasks/{id}", { id, omit_payload: true }).data?.task;
+  if (task?.state !== "scheduled" || !task.started_at || task.errors.length > 0 || isSuspended(task)) return null;
+  // Without a state, the operation would leave out a task that has never failed.
+  const selection: Selection = { queue: task.queue, states: ["scheduled"], where: `id == ${quote(id)}` };
+  const run = async () => operate({ action: "retry", selection, what: `the waiting run of ${schedule}` });
+  return (
+    <ActionButton needs="StartOperation" queue={task.queue} icon={RotateCcw} run={run}>
+      Retry the waiting run
     </ActionButton>
   );
 }

@@ -81,7 +81,7 @@ function ReplaceForm({ of: s, trigger, close }: { of: Schedule; trigger: (reques
         {s.queued_at ? "the tick that is held back" : "a new one"}. A worker is told to stop, but may take a moment to do so.
       </p>
       <p>
-        The period of a cancelled run stays undone. To keep it, retry{" "}
+        A cancelled run's work is not done later. To keep it, retry{" "}
         <Explanation text={s.live_task_ids[0] ? `task ${s.live_task_ids[0]}` : "the run"} /> instead.
       </p>
     </Form>
