@@ -38,9 +38,10 @@ type foreignDials struct {
 
 // secondClusterProblem is what such a server reports about itself. It must not contain "; ", which separates problems.
 const secondClusterProblem = "it has bootstrapped a new cluster alone, but members of another cluster keep dialing it, so it refuses " +
-	"requests, also after a restart. If it was one of those members, stop it, move its data directory away, and start it with --join. " +
-	"To retire it, stop it before you run 'rowlock cluster remove', which ends the dials. If their cluster is lost, stop them, or restore " +
-	"a backup here. If their cluster is unrelated, remove its member at this address, or give this server another --raft-addr"
+	"requests, even after a restart. If it was one of those members, stop it, move its data directory away, and start it with --join. " +
+	"To retire it, stop it before you run 'rowlock cluster remove', after which they stop connecting. " +
+	"If their cluster is lost, stop them, or restore a backup here. " +
+	"If their cluster is unrelated, remove its member at this address, or give this server another --raft-addr"
 
 // armGuard enables the guard if this process has bootstrapped a cluster alone, or the previous one was guarded when it stopped. Raft must
 // have started.

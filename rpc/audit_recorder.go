@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// auditPatience is how long a request retries its record. A follower waits only a second for the response of a former leader.
+	// auditPatience is how long a request starts new attempts to write its record. A follower waits only a second for the response of a
+	// former leader. An attempt in progress may take auditTimeout, because abandoning a slow write would duplicate the record.
 	auditPatience = 500 * time.Millisecond
 	// auditTimeout bounds one attempt, because the leader may be frozen.
 	auditTimeout = 5 * time.Second
@@ -90,7 +91,8 @@ func (r *auditRecorder) retry(ctx context.Context, note task.AuditNote) {
 	}
 }
 
-// flush gives run the time of an election to write the backlog. Operators often stop a member just after they have moved its leadership.
+// flush waits up to LeaderPatience for the backlog to be written. Operators often stop a member just after they have moved its
+// leadership.
 func (r *auditRecorder) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, members.LeaderPatience)
 	defer cancel()

@@ -112,6 +112,8 @@ func (t *kindTable) add(c *task.TallyCount) {
 	row.completed += c.Completed
 	row.failed += c.Failed
 	row.crashed += c.Crashed
+	// Invariant: a task completes, fails or crashes only by leaving the running state, which adds a run time to the same count. The
+	// difference therefore cannot underflow. A step can fail without ending the attempt.
 	row.other += c.RunTime.Count() - c.Completed - failedTasks - c.Crashed
 	row.runTime.Add(&c.RunTime)
 	row.active = c.Step

@@ -6,7 +6,7 @@ package task
 // Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
 // number, which invalidates all references at once.
 //
-// A straggler is a task that was already failing before the last success. One alone says nothing about its queue, so it is no streak.
+// A straggler is a task that was already failing before the last success. One alone says nothing about its queue, so it is not a streak.
 //
 // Invariant: tasks is the number of live tasks that refer to this number. If it is 0, the other fields describe tasks that are gone.
 type failureStreak struct {
@@ -119,7 +119,7 @@ func (m *Machine) noteRecovery(s slot, r *record) {
 		q.streak.end()
 		m.touchQueue(q)
 	}
-	if m.level >= levelMixedStreaks { // if a later step fails, the task is no straggler
+	if m.level >= levelMixedStreaks { // if a later step fails, the task is not a straggler
 		m.touch(s, r)
 		m.clearStreakRef(r)
 	}
@@ -177,7 +177,8 @@ func (f *failureStreak) read(r *reader) {
 
 // FailureStreak describes a queue's failed attempts since its last success. They include timeouts, the failures of steps and
 // quarantines, but neither the runs of schedules nor failures for which the handler has asked for a delay. From feature level 11,
-// they include backfills, a run is no success either, and one task alone that was failing before the last success is no streak.
+// they include backfills, a run does not count as a success either, and a single task that was failing before the last success
+// does not count as a streak.
 type FailureStreak struct {
 	Failures uint64 // 0 if there is none, or if all their tasks are gone
 	Tasks    uint64 // the live tasks that have had these failures

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// keyRefreshInterval is how long a key can still be accepted after its issuer has withdrawn it.
+	// keyRefreshInterval is how often the keys are fetched. A withdrawn key is accepted until the next fetch.
 	keyRefreshInterval = 3 * time.Minute
-	// maxKeySetBytes bounds the issuer's response. A key with its certificate has about 2 KiB.
+	// maxKeySetBytes bounds the issuer's response. A key with its certificate is about 2 KiB.
 	maxKeySetBytes = 8 << 20
 )
 

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/rowlock/rowlock/task"
 )
 
 // TestSizeErrorsNameARemedy checks the size limit messages in the API's source that are not built by OverLimit.
@@ -27,5 +29,14 @@ func TestSizeErrorsNameARemedy(t *testing.T) {
 	})
 	if err != nil || found == 0 {
 		t.Fatalf("found %d messages: %v", found, err)
+	}
+}
+
+func TestOverlapErrorsOfferARetry(t *testing.T) {
+	for _, group := range []task.GroupKind{task.NoGroup, task.WorkflowGroup, task.BatchGroup} {
+		err := &Schedule{Name: "s", Code: task.ScheduleOverlap, ID: 1, Group: group}
+		if got := err.Error(); !strings.Contains(got, "rowlock task retry") {
+			t.Errorf("got %q, want it to name 'rowlock task retry'", got)
+		}
 	}
 }

@@ -285,7 +285,7 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 }
 
 // keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its JSON, as after an export. The servers
-// compare bytes, and would take the unfinished runs for outdated.
+// compare bytes, and would treat the unfinished runs as outdated.
 func keepSpacing(e entry, stored *rowlockv1.Schedule) {
 	to, from := templates(e), templates(stored)
 	for i := range min(len(to), len(from)) {

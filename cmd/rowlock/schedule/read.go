@@ -83,6 +83,9 @@ func parseFile(path string, text []byte) (entries []entry, err error) {
 	if format := cronfile.Detect(text); format != "" && !scheduleKey.Match(text) {
 		return nil, fmt.Errorf("this looks like a %s: convert it with 'rowlock schedule import %s > schedules.json'", format, path)
 	}
+	if _, syntax := errors.AsType[*input.JSONError](err); syntax && jsonStart.Match(text) {
+		return nil, fmt.Errorf("%w (a file that starts with [ or { is read as JSON; start YAML with a line of ---)", err)
+	}
 	return nil, err
 }
 

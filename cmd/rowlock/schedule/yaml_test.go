@@ -48,6 +48,9 @@ func TestMalformedYAMLIsRefused(t *testing.T) {
 		yamlSchedule + "---\n" + yamlSchedule:              `line 7: the name "a" is a duplicate of line 1`,
 		yamlSchedule + "overlaps: allow":                   "unknown field",
 		`{"name":"a","task":{"queue":"q","payload":None}}`: "JSON",
+		"{name: a, task: {queue: q}}":                      "is read as JSON",
+		"[{name: a, task: {queue: q}}]":                    "is read as JSON",
+		"---\n{name: a, overlaps: allow}":                  "unknown field",
 	} {
 		if _, err := read(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)

@@ -152,7 +152,7 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 	if more := len(kept) - limit; more > 0 {
 		kept = append(kept[more:], fmt.Sprintf("and %d earlier ones", more))
 	}
-	return fmt.Sprintf("Kept signals: %s. They answer their waits again, even if a repeated step has a new result.\n", strings.Join(kept, ", "))
+	return fmt.Sprintf("Kept signals: %s. The handler receives them again, even if a repeated step has a new result.\n", strings.Join(kept, ", "))
 }
 
 // noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again. It checks the first 100.

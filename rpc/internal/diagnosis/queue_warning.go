@@ -63,7 +63,7 @@ func (e *Examiner) failing(q *task.Queue, streak task.FailureStreak) Symptom {
 	if streak.Tasks > 1 {
 		tasks = fmt.Sprint(streak.Tasks, " tasks")
 	}
-	s.Warning = fmt.Sprintf("%d attempts of %s have failed in the last %s, and none has succeeded%s.",
+	s.Warning = fmt.Sprintf("%d attempts of %s have failed in the last %s, and no task outside a schedule has succeeded%s.",
 		streak.Failures, tasks, spanText(e.now-s.Since), e.lastFailure(q, s.Task))
 	return s
 }

@@ -164,7 +164,7 @@ class Transport:
         return token
 
     def failed(self, call: Call, failure: Failure, token: str) -> float:
-        """Like `Call.failed`, but retry at once if the attempt's token was rejected and the token file has another by now."""
+        """Like `Call.failed`, but retry at once if the attempt's token was rejected and the token file has since changed."""
         if failure.error.status == "UNAUTHENTICATED":
             with suppress(errors.DeniedError):  # the file cannot be read
                 if self.token() != token:
