@@ -54,6 +54,10 @@ service:
   # -- Type of the clients' Service. External clients also need `credentials.hosts` and `networkPolicy.clients`
   type: ClusterIP
   annotations: {}
+  # -- CIDRs that may connect to a `LoadBalancer`
+  loadBalancerSourceRanges: []
+  # -- `Cluster` or `Local`, for a `LoadBalancer` or `NodePort`
+  externalTrafficPolicy: ""
   # -- Declare the protocol of the headless Service's port `http`. Set it for Istio, which infers plaintext from that name
   headlessAppProtocol: false
 

@@ -45,6 +45,13 @@ spec:
   {{- if ne ((.Values.service).type | default "ClusterIP") "ClusterIP" }}
   type: {{ .Values.service.type }}
   {{- end }}
+  {{- with (.Values.service).externalTrafficPolicy }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
+  {{- with (.Values.service).loadBalancerSourceRanges }}
+  loadBalancerSourceRanges:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector:
     {{- include "rowlock.member" . | nindent 4 }}
   ports:

@@ -63,3 +63,11 @@ tests:
       - contains: {path: 'spec.containers[0].volumeMounts', content: {name: keys, mountPath: /keys}}
       - contains: {path: 'spec.containers[0].env', content: {name: ROWLOCK_ARCHIVE_TO, value: /log}}
       - contains: {path: 'spec.containers[0].env', content: {name: ROWLOCK_BACKUP_TO, value: 's3://a?region=b'}}
+  - it: restricts the sources of the clients' Service
+    template: services.yaml
+    documentSelector: {path: metadata.name, value: rowlock}
+    set:
+      service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local}
+    asserts:
+      - equal: {path: spec.loadBalancerSourceRanges, value: [192.0.2.0/24]}
+      - equal: {path: spec.externalTrafficPolicy, value: Local}
