@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,8 @@ const (
 	keyRefreshInterval = 3 * time.Minute
 	// maxKeySetBytes bounds the issuer's response. A key with its certificate is about 2 KiB.
 	maxKeySetBytes = 8 << 20
+	// maxWithdrawnKeys is how many withdrawn keys are remembered. A token of an older one causes a refresh, like that of a new key.
+	maxWithdrawnKeys = 16
 )
 
 // signingKey is a public key of an issuer. Cached tokens and open streams point to the key that verified them, and end with it.
@@ -38,8 +42,9 @@ type keySet struct {
 	client     *http.Client
 	refreshing singleflight.Group
 
-	mu   sync.RWMutex // guards keys
-	keys map[keyName]*signingKey
+	mu        sync.RWMutex // guards keys and withdrawn
+	keys      map[keyName]*signingKey
+	withdrawn []*signingKey // oldest first
 }
 
 // keepKeysCurrent refreshes the issuer's keys periodically until ctx is done.
@@ -130,20 +135,25 @@ func (s *keySet) replace(published map[keyName]*signingKey) {
 	for name, key := range s.keys {
 		if published[name] == nil {
 			key.withdrawn.Store(true)
+			s.withdrawn = append(s.withdrawn, key)
 		} else {
 			published[name] = key // tokens point to it
 		}
 	}
 	s.keys = published
+	if excess := len(s.withdrawn) - maxWithdrawnKeys; excess > 0 {
+		s.withdrawn = slices.Delete(s.withdrawn, 0, excess)
+	}
 }
 
-// verify returns a token's payload and the key that signed it, or nil if the set has no such key.
+// verify returns a token's payload and the key that signed it, or nil if the key is unknown. The key may be withdrawn.
 func (s *keySet) verify(token *jose.JSONWebSignature) ([]byte, *signingKey) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	id := token.Signatures[0].Header.KeyID
-	for name, key := range s.keys {
-		if id != "" && id != name.id {
+	current := slices.Collect(maps.Values(s.keys))
+	for _, key := range slices.Concat(current, s.withdrawn) { // a republished key is in both
+		if id != "" && id != key.public.KeyID {
 			continue
 		}
 		if payload, err := token.Verify(&key.public); err == nil {
@@ -171,15 +181,14 @@ func (c *signatureCheck) VerifySignature(ctx context.Context, text string) (payl
 		return nil, err
 	}
 	payload, c.signer = c.issuer.keys.verify(token)
-	if c.signer != nil {
-		return payload, nil
+	if c.signer == nil { // the key may be new
+		c.fetchErr = c.issuer.keys.refresh(ctx)
+		if c.fetchErr != nil {
+			return nil, c.fetchErr
+		}
+		payload, c.signer = c.issuer.keys.verify(token)
 	}
-	c.fetchErr = c.issuer.keys.refresh(ctx) // the key may be new
-	if c.fetchErr != nil {
-		return nil, c.fetchErr
-	}
-	payload, c.signer = c.issuer.keys.verify(token)
-	if c.signer == nil {
+	if c.signer == nil || c.signer.withdrawn.Load() {
 		return nil, errors.New("none of the issuer's current keys signed it")
 	}
 	return payload, nil

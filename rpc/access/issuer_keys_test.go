@@ -25,11 +25,13 @@ const keyRefresh = 3*time.Minute + time.Second
 type rotatingIssuer struct {
 	*oidctest.Provider
 	response atomic.Value // to a request for the keys; the empty string stands for status 502
+	fetches  atomic.Int32
 }
 
 func startRotatingIssuer(t *testing.T) *rotatingIssuer {
 	issuer := &rotatingIssuer{Provider: oidctest.Start(t, "", "")}
 	keys := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		issuer.fetches.Add(1)
 		response := issuer.response.Load()
 		if response == "" {
 			w.WriteHeader(http.StatusBadGateway)
@@ -125,5 +127,42 @@ func TestKeysOutlastAnOutageOfTheIssuer(t *testing.T) {
 		issuer.publish()
 		time.Sleep(keyRefresh)
 		c.expect(token, "Unauthenticated")
+	})
+}
+
+func TestWithdrawnKeyCausesNoFetch(t *testing.T) {
+	issuer := startRotatingIssuer(t)
+	first, signFirst := issuer.newKey(t)
+	second, signSecond := issuer.newKey(t)
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(issuer.Provider))
+		c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
+		issuer.publish(first)
+		token := signFirst()
+		c.expect(token, "shop shop")
+		issuer.publish(second)
+		c.expect(signSecond(), "shop shop")
+
+		issuer.fetches.Store(0)
+		c.expect(token, "Unauthenticated")
+		c.expect(signFirst(), "Unauthenticated")
+		if got := issuer.fetches.Load(); got != 0 {
+			t.Errorf("the withdrawn key caused %d fetches", got)
+		}
+
+		issuer.publish(first, second)
+		time.Sleep(keyRefresh)
+		c.expect(token, "shop shop")
+
+		var others []string
+		for i := range 16 { // as many as a member remembers
+			others = append(others, strings.Replace(second, `"kid":"`, fmt.Sprintf(`"kid":"%d`, i), 1))
+		}
+		issuer.publish(others...)
+		time.Sleep(keyRefresh)
+		issuer.publish()
+		time.Sleep(keyRefresh)
+		issuer.publish(first)
+		c.expect(signFirst(), "shop shop") // the key is unknown again
 	})
 }
