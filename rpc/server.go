@@ -77,6 +77,7 @@ func New(cfg Config) (*Server, error) {
 	s.audit = newAuditRecorder(cfg.Node, s.peers, cfg.Logger)
 	s.guard = access.New(access.Config{
 		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
+		NodeID:  cfg.Node.Status().NodeID,
 		Record:  s.audit.record,
 		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})

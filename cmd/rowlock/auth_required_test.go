@@ -70,7 +70,7 @@ func checkJoin(t *testing.T, when string, refused bool, args []string) {
 	if err == nil {
 		s.stop()
 	}
-	if (err != nil) != refused || refused && !strings.Contains(err.Error(), "its cluster requires tokens") {
+	if (err != nil) != refused || refused && !strings.Contains(err.Error(), "the cluster requires tokens") {
 		t.Errorf("%s: got %v, want a refusal: %t", when, err, refused)
 	}
 }
@@ -95,7 +95,10 @@ func TestServerWithoutCredentialsDoesNotJoin(t *testing.T) {
 	defer leader.stop()
 	join := "--join=" + leader.API
 	open := started(t, server("loopback", join)...)
-	checkJoin(t, "through the leader", true, server("replacement1", reachablePort, join))
+	code, _, stderr := run(t, "", server("replacement1", reachablePort, join, "--api-addr=127.0.0.1:0", "--raft-addr=127.0.0.1:0")...)
+	if code != cli.ExitRefused || !strings.Contains(stderr, "cannot join: the cluster requires tokens, but") {
+		t.Errorf("through the leader: exit code %d: %s", code, stderr)
+	}
 	checkJoin(t, "through an open member", true, server("replacement2", reachablePort, "--join", open.API))
 	open.stop()
 	if members := mustRun(t, leader.API, append([]string{"cluster", "members"}, admin...)...); strings.Contains(members, "replacement") {
@@ -196,5 +199,18 @@ func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
 		if want := []string{"early", "open", "rotated", "sso"}; !slices.Equal(named, want) {
 			t.Errorf("%v names %v, want %v", command, named, want)
 		}
+	}
+}
+
+func TestUnknownTokenNamesTheServer(t *testing.T) {
+	t.Parallel()
+	token, admin, server := tlsCluster(t)
+	s := started(t, server("unrelated", token, "--bootstrap-expect=1")...)
+	defer s.stop()
+	other := filepath.Join(t.TempDir(), "token")
+	mustRun(t, "", "token", "new", "--out", other)
+	_, _, stderr := run(t, s.API, slices.Concat([]string{"queue", "list"}, admin, []string{"--token-file", other})...)
+	if !strings.Contains(stderr, "refused by server unrelated") {
+		t.Errorf("the error does not name the server: %s", stderr)
 	}
 }

@@ -124,3 +124,43 @@ func TestDoctorWarnsOfAGrownClusterWithoutJoin(t *testing.T) {
 		t.Errorf("got warnings for %v, although n2 has --join", got)
 	}
 }
+
+func TestJoiningTwoClustersIsRefused(t *testing.T) {
+	t.Parallel()
+	first := started(t, "server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1")
+	defer first.stop()
+	second := started(t, "server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1")
+	defer second.stop()
+	s, err := boot("server", "--data-dir", t.TempDir(), "--node-id", "new", "--join", first.API+","+second.API)
+	if err == nil {
+		s.stop()
+		t.Fatal("the server joined")
+	}
+	for _, want := range []string{first.API + " is in ", second.API + " is in ", "only one cluster in --join"} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestDoctorExaminesTheOriginalCluster(t *testing.T) {
+	t.Parallel()
+	guarded := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "guarded", "--bootstrap-expect", "1")
+	t.Cleanup(func() { guarded.stop() })
+	first := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1")
+	defer first.stop()
+	second := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n2", "--join", first.API)
+	defer second.stop()
+	dialAsOtherCluster(t, guarded.Raft)
+	_, report, _ := run(t, guarded.API+","+first.API, "doctor", "-o", "json")
+	for text, want := range map[string]bool{
+		"keep dialing it":             true,
+		second.Raft:                   true, // only the original cluster lists it
+		"election may be in progress": false,
+		"the member's log and disk":   false,
+	} {
+		if strings.Contains(report, text) != want {
+			t.Errorf("want %q in the report: %t: %s", text, want, report)
+		}
+	}
+}

@@ -58,6 +58,7 @@ func (d *Doctor) findMembers(ctx context.Context) {
 		}
 		switch {
 		case m.GetHealthy():
+		case self != nil && self.mayBeSecondCluster(): // examineMember has reported the cause
 		case self == nil && !m.GetReachable():
 			d.add(Bad, "member", id, "start it; if it is gone permanently, for example after a scale-down, remove it: "+
 				"rowlock cluster remove "+id+" --yes",
@@ -128,9 +129,11 @@ func (d *Doctor) memberByID(id string) *member {
 	return d.findMember(func(m *member) bool { return m.status.GetNodeId() == id })
 }
 
-// ledMember returns a member that knows a leader, or nil.
+// ledMember returns a member that knows a leader, or nil. A server that may have started a second cluster is the last choice.
 func (d *Doctor) ledMember() *member {
-	return d.findMember(func(m *member) bool { return m.status.GetLeaderId() != "" })
+	led := func(m *member) bool { return m.status.GetLeaderId() != "" }
+	original := func(m *member) bool { return led(m) && !m.mayBeSecondCluster() }
+	return cmp.Or(d.findMember(original), d.findMember(led))
 }
 
 // compare checks that the members agree on the cluster, the leader and the version, and checks the quorum and the clocks.
@@ -142,7 +145,7 @@ func (d *Doctor) compare() {
 	for _, m := range d.members {
 		clusters = append(clusters, m.status.GetClusterId())
 		versions = append(versions, m.status.GetVersion())
-		if !m.wasRemoved() { // a removed member knows no leader
+		if !m.wasRemoved() && !m.mayBeSecondCluster() { // neither knows the cluster's leader
 			leaders = append(leaders, m.status.GetLeaderId())
 		}
 	}

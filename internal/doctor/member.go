@@ -86,8 +86,11 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	d.checkAgreedTime(m)
 	if reason := otherProblems(m); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
 		fix := "check the member's log and disk"
-		if m.wasRemoved() {
+		switch {
+		case m.wasRemoved():
 			fix = "stop it, and remove its address from the clients and from --addr"
+		case m.mayBeSecondCluster():
+			fix = "follow the advice that fits: its log names the cluster that dials it"
 		}
 		d.add(Bad, "degraded", id, fix, "%s", reason)
 	}
@@ -96,6 +99,11 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 // wasRemoved reports whether a member says that it was removed from its cluster.
 func (m *member) wasRemoved() bool {
 	return strings.Contains(m.status.GetDegraded(), "it was removed from the cluster")
+}
+
+// mayBeSecondCluster reports whether a server says that it refuses requests because it may have started a second cluster.
+func (m *member) mayBeSecondCluster() bool {
+	return strings.Contains(m.status.GetDegraded(), "members of another cluster keep dialing it")
 }
 
 // health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the member can be examined further.

@@ -2,13 +2,20 @@ package server
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/rowlock/rowlock/store"
 )
 
 // ErrAuthRequired keeps a server whose credentials are missing from giving everyone access to its data.
-var ErrAuthRequired = errors.New("the data directory was restored or has been served with authentication, or its cluster requires tokens, " +
-	"but this server has neither a bootstrap token nor required client certificates")
+var ErrAuthRequired = errors.New("this server has neither a bootstrap token nor required client certificates")
+
+// The causes of ErrAuthRequired. The marker in the data directory does not record why it was set.
+var (
+	errJoinRequiresAuth = fmt.Errorf("cannot join: the cluster requires tokens, but %w", ErrAuthRequired)
+	errDataRequiresAuth = fmt.Errorf("the cluster requires tokens, or the data directory was restored or has been served with "+
+		"authentication, but %w", ErrAuthRequired)
+)
 
 func (c *Config) hasCredentials() bool {
 	return len(c.API.Bootstrap.Hashes) > 0 || c.requiresCertificates()
@@ -32,7 +39,7 @@ func (c *Config) checkAuthRequired() error {
 	}
 	required, err := store.AuthRequired(c.Node.DataDir)
 	if required {
-		return ErrAuthRequired
+		return errDataRequiresAuth
 	}
 	return err
 }
@@ -45,10 +52,10 @@ func (s *Server) onTokensRequired() error {
 		return err
 	}
 	select {
-	case s.refused <- ErrAuthRequired:
+	case s.refused <- errJoinRequiresAuth:
 	default: // the server is already stopping
 	}
-	return ErrAuthRequired
+	return errJoinRequiresAuth
 }
 
 // recordAuthRequired updates the marker in the data directory, whose lock the node must hold. A start on loopback keeps the marker, and a

@@ -84,6 +84,13 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	return &node.Audit{Note: note}
 }
 
+// completeTarget names the new leader in the note of a transfer that left the choice to the server. a may be nil.
+func completeTarget(a *node.Audit, response any) {
+	if transfer, ok := response.(*pb.TransferLeadershipResponse); ok && a != nil && a.Note.Target == "" {
+		a.Note.Target = transfer.GetLeaderId()
+	}
+}
+
 // supportsAudit reports whether all members understand the audit commands and the access control headers.
 func (g *Guard) supportsAudit() bool { return g.featureLevel() >= task.LevelAudit }
 

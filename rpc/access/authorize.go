@@ -44,6 +44,7 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 			serve = g.whileValid(port, p, handler)
 		}
 		reply, err := serve(confine(ctx, granted), req)
+		completeTarget(audit, reply)
 		g.record(ctx, audit, err)
 		if err != nil {
 			return nil, err
@@ -148,6 +149,8 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 		case len(p.methodRight(r).Patterns) > 0:
 		case r.action == Produce: // an enqueuer needs to know which of its requests this is
 			return nil, denied("%s may not call %s: that requires the %s role", p.Name, path.Base(method), Producer)
+		case method == pb.AccessService_ListAudit_FullMethodName:
+			return nil, p.right(r.action).Denial(p.Name, "read the audit log")
 		default:
 			return nil, forbidden(p, r.action, "any queue")
 		}

@@ -72,7 +72,7 @@ func (g *Guard) authenticateToken(ctx context.Context, token string, need freshn
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, unauthenticated("unknown token: it was revoked, has expired, or belongs to another cluster")
+		return nil, unauthenticated("unknown token: it was revoked, has expired, or belongs to another cluster (refused by server %s)", g.cfg.NodeID)
 	}
 	now := g.cfg.Now()
 	for _, h := range found {

@@ -23,6 +23,8 @@ type Member interface {
 // Config configures a Guard.
 type Config struct {
 	Node Member
+	// NodeID tells a client with several addresses which server does not know its token.
+	NodeID string
 	// Bootstrap holds the server's bootstrap tokens. If there are none, access control is disabled and every request is allowed.
 	Bootstrap Bootstrap
 	// Anonymous gives full access to callers without a token, so that a running cluster can enable tokens gradually. A caller who presents

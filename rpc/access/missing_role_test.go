@@ -67,3 +67,14 @@ func TestDenialsOfResourcesNameTheMissingRole(t *testing.T) {
 		}
 	})
 }
+
+func TestDenialNamesTheAuditLog(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		_, err := c.try(c.granted("ada", "viewer:*"), "ListAudit", "{}")
+		const want = "ada may not read the audit log: that requires the operator role"
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	})
+}

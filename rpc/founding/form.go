@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -127,7 +128,7 @@ func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResu
 	}
 	switch {
 	case len(clusters) > 1:
-		return nil, "", fmt.Errorf("the servers to join belong to different clusters: %v", clusters)
+		return nil, "", differentClusters(found)
 	case len(clusters) == 1:
 		for id, at := range clusters {
 			if own != "" && id != own {
@@ -333,4 +334,17 @@ func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
 	_, _ = fmt.Fprintln(w, text) // fails only if the client has disconnected
+}
+
+// differentClusters returns the error for servers to join that are not all in one cluster.
+func differentClusters(found []probeResult) error {
+	var servers []string
+	for _, s := range found {
+		if s.status.GetFounded() {
+			servers = append(servers, s.addr+" is in "+s.status.GetClusterId())
+		}
+	}
+	slices.Sort(servers)
+	return fmt.Errorf("the servers to join belong to different clusters (%s): list the members of only one cluster in --join",
+		strings.Join(servers, ", "))
 }

@@ -82,3 +82,22 @@ func TestTransferIsAuditedAfterALongElection(t *testing.T) {
 		checkAudit(t, c, p, "transfer leadership")
 	})
 }
+
+func TestTransferWithoutANameRecordsTheNewLeader(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{Members: 3}, func(t *testing.T, c *sim.Cluster) {
+		c.AwaitVoters(3)
+		p := c.Program("operator")
+		if _, err := rowlockv1.NewClusterServiceClient(p.Conn()).TransferLeadership(t.Context(), &rowlockv1.TransferLeadershipRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		checkAudit(t, c, p, "transfer leadership")
+		log, err := rowlockv1.NewAccessServiceClient(p.Conn()).ListAudit(t.Context(), &rowlockv1.ListAuditRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := log.GetRecords()[0].GetTarget(), c.Leader().Name; got != want {
+			t.Errorf("the target is %q, want %q", got, want)
+		}
+	})
+}

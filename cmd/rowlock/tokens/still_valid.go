@@ -3,7 +3,9 @@ package tokens
 import (
 	"fmt"
 	"io"
+	"time"
 
+	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -26,5 +28,14 @@ func reportStillValid(w io.Writer, name string, issued *rowlockv1.IssuedTokens) 
 	}
 	if more := int(issued.GetTotal()) - len(issued.GetTokens()); more > 0 {
 		fmt.Fprintf(w, "For the other %d, see created_by in 'rowlock token list --all -o json'.\n", more)
+	}
+}
+
+// reportOverlap says when the tokens that a rotation has replaced expire.
+func reportOverlap(w io.Writer, tokens []render.Secret, newID string, now time.Time) {
+	for _, t := range tokens {
+		if t.ID != newID && !t.Session {
+			fmt.Fprintf(w, "The old token %s is valid until %s.\n", t.ID, t.Until(now))
+		}
 	}
 }

@@ -159,6 +159,9 @@ the new token automatically. If the new token cannot be written, nothing is rota
 			if response != nil && overlap == 0 {
 				reportStillValid(p.Stderr, args[0], response.GetStillValid())
 			}
+			if response != nil && overlap > 0 && out.People() {
+				reportOverlap(p.Stderr, render.NewToken(response.GetToken()).Tokens, req.GetId(), p.Now())
+			}
 			return err
 		})
 	}
