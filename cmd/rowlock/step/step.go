@@ -277,10 +277,11 @@ The time is that of the servers, which sleeps use too. It is printed in UTC, as 
 func lastAttemptCommand(p *cli.Program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "last-attempt",
-		Short: "Print whether the task gets no retry if the script fails now",
-		Long: `Print whether the task gets no retry if the script fails now.
+		Short: "Print whether this is the task's last attempt",
+		Long: `Print whether this is the task's last attempt.
 
-Unlike ROWLOCK_LAST_ATTEMPT, it knows whether a step has restarted the count. It records nothing.`,
+Unlike ROWLOCK_LAST_ATTEMPT, it knows whether a step has restarted the count. It records nothing.
+Exiting with 100, or with the code of a step's final failure, is final in any attempt.`,
 		Example: `  rowlock step last-attempt   # prints true or false`,
 		Args:    cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

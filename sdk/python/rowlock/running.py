@@ -104,7 +104,10 @@ class RunningTask:
 
     @property
     def is_last_attempt(self) -> bool:
-        """Whether the task gets no retry if this attempt fails now. A durable step that succeeds restarts the count."""
+        """Whether the task has no attempt left after this one. A durable step that succeeds restarts the count.
+
+        `Permanent` or an uncaught `StepFailed` is final in any attempt.
+        """
         return is_last_attempt(self)
 
     def check(self) -> None:

@@ -89,6 +89,17 @@ it("tells a handler, also in a sandbox and in the test client", { timeout: 120_0
   }
 });
 
+it("counts the task's attempts, while the event also knows a step's final failure", { timeout: 120_000 }, async () => {
+  const failing = task("failing", { queue: "failing" }, () => steps.run("a", () => assert.fail(), { maxAttempts: 1 }));
+  const { id } = await client.enqueue(failing, undefined);
+  const answers: unknown[] = [];
+  const worker = client.worker(failing, { maxTasks: 1, stopOn: [] });
+  worker.on("failed", (t, _, final) => answers.push(t.isLastAttempt, final));
+  await worker.run();
+  assert.deepEqual(answers, [false, true]);
+  assert.equal((await client.get(id)).state, "dead_letter");
+});
+
 it("follows the options of runTask", async () => {
   const cases: [AttemptOptions, string][] = [
     [{}, "false false"],

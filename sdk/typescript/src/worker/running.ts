@@ -49,8 +49,10 @@ export interface RunningTask {
   readonly attempt: number;
   readonly maxAttempts: number;
   /**
-   * Whether the task gets no retry if this attempt fails now. A durable step that succeeds restarts the count, so read it after the
-   * failure. Below feature level 10, it is an estimate. The SDK always sets it; a task object that a test builds may omit it.
+   * Whether the task has no attempt left after this one. A durable step that succeeds restarts the count, so read it after the
+   * failure. A `Permanent` error or an uncaught `StepFailed` is final in any attempt; the event `failed` covers those too.
+   *
+   * Below feature level 10, it is an estimate. The SDK always sets it; a task object that a test builds may omit it.
    */
   readonly isLastAttempt?: boolean;
   readonly priority: number;
