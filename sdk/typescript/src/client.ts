@@ -567,6 +567,7 @@ export class Client {
     payload?: unknown,
     options: CallOptions = {},
   ): Promise<{ id: string; duplicate: boolean; queued?: true }> {
+    if (wantsDryRun(options)) throw noDryRun("signal");
     checkRequest("signal", options, this.link.logger);
     return sendSignal(this, targetOf(to, this.link.logger), name, payload, options);
   }
@@ -576,6 +577,7 @@ export class Client {
    * with a unique key, it sends to the task that has the key, and enqueues the new one if there is none.
    */
   async send(to: Recipient, mailbox: string, payload?: unknown, options: SendOptions = {}): Promise<SendReceipt> {
+    if (wantsDryRun(options)) throw noDryRun("send");
     const isNew = typeof to === "object" && to !== null && "type" in to;
     return sendMessage(this, isNew ? { start: to } : targetOf(to, this.link.logger), mailbox, payload, options);
   }
@@ -608,12 +610,14 @@ export class Client {
 
   /** Removes a step and all later ones from a task's journal, and retries the task. A finished task is enqueued again as `newId`. */
   async retryFromStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    if (wantsDryRun(options)) throw noDryRun("retryFromStep");
     checkRequest("retryFromStep", options, this.link.logger);
     return this.#rewind(idOf(ref), { name }, options);
   }
 
   /** Like `retryFromStep`, but repeats only the named step or child. */
   async retryOnlyStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    if (wantsDryRun(options)) throw noDryRun("retryOnlyStep");
     checkRequest("retryOnlyStep", options, this.link.logger);
     return this.#rewind(idOf(ref), { name, only: true }, options);
   }
@@ -623,6 +627,7 @@ export class Client {
    * had returned that value. The step must be waiting for its retry, or have a final failure that the handler has not acted on.
    */
   async completeStep(ref: TaskRef, name: string, result?: unknown, options: CallOptions = {}): Promise<void> {
+    if (wantsDryRun(options)) throw noDryRun("completeStep");
     checkRequest("completeStep", options, this.link.logger);
     const body = { name, result: await encodeStepResult(this, name, result) };
     await this.change("POST", `/tasks/${part(idOf(ref))}:complete-step`, body, options);
@@ -651,6 +656,7 @@ export class Client {
 
   /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
   retry(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    if (wantsDryRun(options)) return Promise.reject(noDryRun("retry"));
     checkRequest("retry", options, this.link.logger);
     return this.#change("retry", ids, options);
   }
@@ -667,18 +673,21 @@ export class Client {
 
   /** Revokes the leases of running tasks, without counting the attempt. */
   reset(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    if (wantsDryRun(options)) return Promise.reject(noDryRun("reset"));
     checkRequest("reset", options, this.link.logger);
     return this.#change("reset", ids, options);
   }
 
   /** Moves waiting tasks and dead letters to another queue. */
   move(queue: string, ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    if (wantsDryRun(options)) return Promise.reject(noDryRun("move"));
     checkRequest("move", options, this.link.logger);
     return this.#change("move", ids, options, { queue });
   }
 
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
   async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
+    if (wantsDryRun(options)) throw noDryRun("correct");
     checkRequest("correct", options, this.link.logger);
     return this.#correct("correct", corrections, options);
   }
@@ -696,6 +705,7 @@ export class Client {
     corrections: readonly Correction[],
     options: CallOptions,
   ): Promise<Change[]> {
+    if (corrections.some(wantsDryRun)) throw noDryRun(verb);
     for (const correction of corrections) checkCorrection(correction, this.link.logger);
     const reads: Promise<{ task: ApiTask }>[] = [];
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
@@ -727,6 +737,7 @@ export class Client {
     to: { delay?: Duration; runAt?: Date; priority?: number } = {},
     options: CallOptions = {},
   ): Promise<void> {
+    if (wantsDryRun(options) || wantsDryRun(to)) throw noDryRun("reschedule");
     checkRequest("reschedule", options, this.link.logger);
     requireTimeOrPriority(to);
     checkReschedule(to, this.link.logger);

@@ -41,9 +41,10 @@ export function wantsDryRun(argument: unknown): boolean {
   return isRecord(argument) && "dryRun" in argument && Boolean(argument.dryRun);
 }
 
-/** Returns the error of a cancellation that was asked for a dry run. Its other unknown options are only logged. */
+/** Returns the error for a dry run of a call that changes existing tasks. Its other unknown options are only logged. */
 export function noDryRun(call: string): RowlockError {
-  return new RowlockError("invalid", `${call} has no option "dryRun", so nothing was changed: use operations.count`);
+  const advice = "operations.count previews a bulk operation";
+  return new RowlockError("invalid", `${call} has no option "dryRun", so nothing was changed: ${advice}`);
 }
 
 /**

@@ -117,3 +117,29 @@ it("refuses to cancel with dryRun, but not with other unknown options", { timeou
   await client.cancel(id, { dryRun: false, reason: "obsolete" } as never);
   assert.equal((await client.get(id)).state, "cancelled");
 });
+
+it("refuses dryRun in every other call that changes a task", { timeout }, async () => {
+  const before = await client.get(await client.enqueue("t", null, { delay: "1d" }));
+  const { id } = before;
+  const dry = { dryRun: true } as never;
+  const calls = [
+    () => client.retry(id, dry),
+    () => client.reset(id, dry),
+    () => client.move("other", id, dry),
+    () => client.correct([{ id, priority: 1 }], dry),
+    () => client.correct([{ id, priority: 1, dryRun: true } as never]),
+    () => client.edit([{ id, priority: 1, dryRun: true } as never]),
+    () => client.reschedule(id, {}, dry),
+    () => client.reschedule(id, { priority: 1, dryRun: true } as never),
+    () => client.retryFromStep(id, "a", dry),
+    () => client.retryOnlyStep(id, "a", dry),
+    () => client.completeStep(id, "a", 1, dry),
+    () => client.signal(id, "a", 1, dry),
+    () => client.send(id, "a", 1, dry),
+  ];
+  for (const call of calls) await assert.rejects(call, /"dryRun", so nothing was changed/, String(call));
+  assert.deepEqual(await client.get(id), before);
+
+  await client.correct([{ id, priority: 1 }], { dryRun: false, reason: "urgent" } as never);
+  assert.equal((await client.get(id)).priority, 1);
+});
