@@ -49,6 +49,7 @@ ASYNC_WAIT = 10.0  # shorter, because asyncio callers take turns with a limited 
 SHORTEST_WAIT = 0.001  # a wait of 0 selects the server's default
 PATIENCE = 3.0  # seconds before logging that no worker can run the task
 _BY_KEY = "finding a task by its unique key"
+_MAX_PAGE_SIZE = 1000
 
 
 @dataclasses.dataclass(frozen=True)
@@ -342,6 +343,8 @@ class Client(Patchable):
 
         `page_size` is 1 to 1,000, and defaults to 100.
         """
+        if isinstance(page_size, int) and not 0 <= page_size <= _MAX_PAGE_SIZE:
+            raise errors.InvalidError(f"page_size must be 1 to {_MAX_PAGE_SIZE:,}, not {page_size}")
         query = {
             "queue": queue, "kind": kind, "states": _list(states), "where": where, "batch_id": batch_id, "worker_id": worker_id,
             "newest_first": newest_first, "waiting_for": waiting_for, "cursor": cursor, "limit": page_size,
@@ -605,6 +608,8 @@ class Client(Patchable):
         None leaves a field unchanged. A `timeout` of 0 selects the queue's default.
         """
         _part(task_id)  # validates it
+        if all(value is None for value in (payload, queue, priority, timeout)):
+            raise errors.InvalidError("edit needs payload, queue, priority or timeout")
         correction: dict[str, Any] = {"id": task_id, "queue": queue, "priority": priority}
         if timeout is not None:
             correction["timeout_seconds"] = errors.seconds(timeout)

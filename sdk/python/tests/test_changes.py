@@ -71,6 +71,8 @@ class Changes(CommandTest):
         self.assertEqual(last.next_cursor, "")
         self.assertEqual(self.client.page(queue=self.queue, page_size=1, newest_first=True).tasks[0].id, ids[2])
         self.assertRaises(rowlock.InvalidError, self.client.page, cursor="nonsense")
+        self.assertRaisesRegex(rowlock.InvalidError, "page_size must be", self.client.page, page_size=1001)
+        self.assertEqual(len(self.client.page(queue=self.queue, page_size=1000).tasks), 3)
 
     def test_an_edit_keeps_the_run_time_and_the_other_fields(self):
         task_id = self.client.enqueue("job", [1], queue=self.queue, delay="1d").id
@@ -79,6 +81,7 @@ class Changes(CommandTest):
         got = self.client.get(task_id)
         self.assertEqual((got.queue, got.priority, got.timeout_seconds), ("edited", 0, 90))
         self.assertEqual((got.state, got.run_at, got.payload), ("scheduled", run_at, b"[1]"))
+        self.assertRaisesRegex(rowlock.InvalidError, "priority or timeout$", self.client.edit, task_id)
         self.client.cancel(task_id)
         self.assertRaises(rowlock.StateError, self.client.edit, task_id, priority=1)
 
