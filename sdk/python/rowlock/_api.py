@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from rowlock import _plan, errors
 from rowlock._http import Caller, Message, Query, Transport
+from rowlock._patchable import Patchable
 from rowlock.keyring import Codec
 from rowlock.options import NewTask
 from rowlock.records import TaskInfo
@@ -46,7 +47,7 @@ def transport_of(client: Api) -> Transport | None:
     return caller if isinstance(caller := client._caller, Transport) else None  # noqa: SLF001
 
 
-class Resource:
+class Resource(Patchable):
     """The operations on one collection of the API, such as /v1/queues."""
 
     _collection: str

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from rowlock import _patchable
+from rowlock._api import Resource
 from rowlock.client import Client, use_client
 from rowlock.errors import RowlockError
 
@@ -64,16 +65,35 @@ def redirecting(client: Client, **settings: Any) -> Iterator[None]:
     unpatched = {}
     try:
         Client.__init__(client, **settings)
-        unpatched = dict(vars(client))
-        yield
+        with _keeping_resources(client, before):
+            unpatched = dict(vars(client))
+            yield
     finally:
         attributes = vars(client)
         saved = {name: value for name, value in unpatched.items() if attributes.get(name, value) is not value}
         with _patchable.resetting(client, saved):
-            for name in _patches(client).keys() - before.keys():
-                del attributes[name]
-            for name in attributes.keys() & before.keys():  # an earlier patch that was undone stays undone
-                attributes[name] = before[name]
+            _restore(client, before)
+
+
+@contextmanager
+def _keeping_resources(client: Client, before: dict[str, Any]) -> Iterator[None]:
+    """Give a client back its earlier `queues` and the like, which may be mocked. At the end, remove their newer patches."""
+    with ExitStack() as undo:
+        for name, earlier in before.items():
+            if isinstance(vars(client)[name], Resource):
+                vars(client)[name] = earlier
+            if issubclass(type(earlier), Resource):  # isinstance would accept a mock
+                undo.callback(_restore, earlier, dict(vars(earlier)))
+        yield
+
+
+def _restore(target: Client | Resource, before: dict[str, Any]) -> None:
+    """Restore an object's attributes, and remove its newer patches."""
+    attributes = vars(target)
+    for name in _patches(target).keys() - before.keys():
+        del attributes[name]
+    for name in attributes.keys() & before.keys():  # an earlier patch that was undone stays undone
+        attributes[name] = before[name]
 
 
 @contextmanager
@@ -90,9 +110,9 @@ def sharing(own: Client, default: Client) -> Iterator[None]:
         own.__dict__ = before | _patches(own) | {"codec": own.codec}
 
 
-def _patches(client: Client) -> dict[str, Any]:
-    """Return the attributes that hide a method of the client's class."""
-    return {name: value for name, value in vars(client).items() if callable(getattr(type(client), name, None))}
+def _patches(target: Client | Resource) -> dict[str, Any]:
+    """Return the attributes that hide a method of the object's class."""
+    return {name: value for name, value in vars(target).items() if callable(getattr(type(target), name, None))}
 
 
 def _follow_environment(client: Client) -> None:

@@ -99,6 +99,8 @@ def a_later_mock_applies():
     yield
     with mock.patch("rowlock.Client.enqueue") as enqueue:
         assert rowlock.default_client().enqueue is enqueue
+    with mock.patch("rowlock.queues.Queues.get") as get:
+        assert rowlock.default_client().queues.get is get
 
 @pytest.fixture
 def by_monkeypatch(monkeypatch):
@@ -122,6 +124,18 @@ def test_patch(request, how, undone_late, fixture, own):
     block = request.getfixturevalue(fixture)
     request.getfixturevalue(how)(block.client if own else rowlock.default_client(), "enqueue", mock.sentinel.patch)
     assert rowlock.default_client().enqueue is block.client.enqueue is mock.sentinel.patch
+    request.getfixturevalue(how)(block.client.queues, "get", mock.sentinel.patch)
+    assert rowlock.default_client().queues.get is mock.sentinel.patch
+
+@pytest.mark.parametrize("how", ["by_monkeypatch", "by_mock"])
+@pytest.mark.parametrize("fixture", ["rowlock_tasks", "rowlock_server"])
+def test_earlier_patch(request, how, fixture):
+    client = rowlock.default_client()
+    assert client.batches is not mock.sentinel.patch
+    request.getfixturevalue(how)(client.queues, "get", mock.sentinel.patch)
+    request.getfixturevalue(how)(client, "batches", mock.sentinel.patch)
+    request.getfixturevalue(fixture)
+    assert client.queues.get is client.batches is mock.sentinel.patch
 """
 
 
@@ -306,7 +320,7 @@ class TestServer(unittest.TestCase):
 
     def test_no_patch_outlives_its_test(self):
         (self.dir / "test_patches.py").write_text(PATCHING)
-        self.assertIn("= 18 passed in", self.pytest())
+        self.assertIn("= 22 passed in", self.pytest())
 
     def test_a_setting_that_is_undone_after_the_block_gets_its_usual_value(self):
         os.environ["ROWLOCK_EAGER"] = "1"
