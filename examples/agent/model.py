@@ -23,6 +23,9 @@ class Control:
     retry_after: str = "5"  # the header of a 429
     pause_after: int | None = None  # answers wait after this many words, until the number is raised or removed
     delay: float = 0.1  # seconds between words
+    padding: int = 0  # further words in each answer
+    cut_off: bool = False  # streams end without a finish reason
+    always_call: str = ""  # every answer calls this tool, with the same ID
     requests: list[dict[str, Any]] = field(default_factory=list)
     abandoned: int = 0  # answers whose client has disconnected
     refund_status: int | None = 200  # of the next refunds, which wait while it is None
@@ -35,6 +38,10 @@ lock = threading.Lock()
 
 def deltas(number: int, messages: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     """Yield the parts of an answer."""
+    if control.always_call:
+        function = {"name": control.always_call, "arguments": '{"order": 7, "limit": 1}'}
+        yield {"tool_calls": [{"index": 0, "id": "same", "type": "function", "function": function}]}
+        return
     role, text = messages[-1]["role"], messages[-1]["content"]
     if role == "user" and (match := re.match(r"(refund|list) (\S+)", text, re.IGNORECASE)):
         name, parameter = ("refund", "order") if match[1].lower() == "refund" else ("list_orders", "limit")
@@ -45,6 +52,8 @@ def deltas(number: int, messages: list[dict[str, Any]]) -> Iterator[dict[str, An
         return
     for word in re.findall(r"\s*\S+", f"Answer {number}. {'The tool' if role == 'tool' else 'You'} said: {text[:300]}"):
         yield {"content": word}
+    for _ in range(control.padding):
+        yield {"content": " more"}
 
 
 def completion(number: int, messages: list[dict[str, Any]]) -> dict[str, Any]:
@@ -107,6 +116,8 @@ class Handler(BaseHTTPRequestHandler):
                 time.sleep(0.05)
             time.sleep(control.delay)
             send(delta)
+        if control.cut_off:
+            return
         send({}, "tool_calls" if "tool_calls" in parts[0] else "stop")
         self.wfile.write(b"data: [DONE]\n\n")
 

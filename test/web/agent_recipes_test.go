@@ -22,10 +22,11 @@ type recipe struct {
 }
 
 var (
+	streamingRecipe  = recipe{"streamText", typeScriptWorker("vercel.ts"), `, "stream": true`}
 	frameworkRecipes = []recipe{
 		{"openai-agents", pythonWorker("openai_agents"), ""},
 		{"generateText", typeScriptWorker("vercel.ts"), ""},
-		{"streamText", typeScriptWorker("vercel.ts"), `, "stream": true`},
+		streamingRecipe,
 	}
 	minimalRecipes = []recipe{
 		{"minimal-python", pythonWorker("minimal"), ""},
@@ -234,5 +235,58 @@ func TestAgentExampleRecipeStopsAtACancellation(t *testing.T) {
 		r.enqueue("refund 7")
 		r.awaitCalls(3, 1)
 		cancel(3, 1)
+	})
+}
+
+// expectDeadLetter checks that the task has failed once, with a text in its error.
+func (r *recipeRun) expectDeadLetter(want string) {
+	r.t.Helper()
+	task := r.await("dead_letter")
+	if task.Attempt != 1 || !strings.Contains(fmt.Sprint(task.Errors), want) {
+		r.t.Errorf("got %d attempts with the errors %v, want one with %q", task.Attempt, task.Errors, want)
+	}
+}
+
+func TestAgentExampleRecipeDoesNotRetryInVain(t *testing.T) {
+	withEachRecipe(t, frameworkRecipes, func(t *testing.T, r *recipeRun) {
+		r.control(t, `{"status": 400}`)
+		r.enqueue("hello")
+		r.expectDeadLetter("responds with 400")
+		r.expectCalls(1, 0)
+
+		r.control(t, `{"status": 200, "always_call": "list_orders"}`)
+		r.enqueue("hello")
+		r.expectDeadLetter("turns")
+		r.expectCalls(1+8, 0)
+
+		r.control(t, `{"always_call": "invented"}`)
+		r.enqueue("hello")
+		r.expectDeadLetter("") // one framework fails at once, and the other at its limit of turns
+	})
+}
+
+func TestAgentExampleRecipeAsksAgainForAReusedCallID(t *testing.T) {
+	withEachRecipe(t, slices.Concat(frameworkRecipes, minimalRecipes), func(t *testing.T, r *recipeRun) {
+		r.control(t, `{"always_call": "refund"}`)
+		r.enqueue("hello")
+		r.decide(7, true)
+		r.awaitEntry("1/same/refund/7/approval")
+		r.control(t, `{"always_call": ""}`)
+		r.decide(7, false)
+		r.await("completed")
+		r.expectCalls(3, 1)
+	})
+}
+
+func TestAgentExampleRecipeRecordsOnlyWholeStreams(t *testing.T) {
+	withEachRecipe(t, []recipe{streamingRecipe}, func(t *testing.T, r *recipeRun) {
+		r.control(t, `{"cut_off": true}`)
+		r.enqueue("hello")
+		r.expectDeadLetter("cut off")
+		r.expectCalls(5, 0)
+
+		r.control(t, `{"cut_off": false, "padding": 24000}`) // more than 1 MiB as separate deltas
+		r.enqueue("hello")
+		r.expectAnswer("hello" + strings.Repeat(" more", 24000))
 	})
 }

@@ -523,7 +523,9 @@ func TestAgentExampleWorksBehindNginx(t *testing.T) {
 	inEachLanguage(t, 1, func(t *testing.T, s *chatSite) {
 		addr := reserve(t, 1)[0]
 		runNginx(t, addr, "", fmt.Sprintf("server { listen %s; location / { proxy_pass %s; } }", addr, s.url))
-		s.do(t, chromedp.Navigate("http://"+addr))
+		// Under a host name, plain HTTP is not a secure context.
+		s.browser = open(t, chromedp.Flag("host-resolver-rules", "MAP chat.test 127.0.0.1"), chromedp.Flag("no-proxy-server", true))
+		s.do(t, chromedp.Navigate("http://"+strings.Replace(addr, "127.0.0.1", "chat.test", 1)))
 		s.startWorker(t)
 		s.say(t, "hello")
 		s.shows(t, "hello", "Answer 1. You said: hello")

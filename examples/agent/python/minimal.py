@@ -27,7 +27,7 @@ async def support(user: str, question: str) -> str:
             return str(reply["content"])
         for call in reply["tool_calls"]:
             order = Refund.model_validate_json(call["function"]["arguments"]).order
-            name = f"{call['id']}/refund/{order}"
+            name = f"{turn}/{call['id']}/refund/{order}"
             result = "The refund was rejected."
             if await steps.await_signal(f"{name}/approval", "1d", into=bool):
                 result = await steps.arun(name, refund_order, user, order)

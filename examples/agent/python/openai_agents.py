@@ -1,12 +1,13 @@
 """An agent on the OpenAI Agents SDK. Run `python -m rowlock worker openai_agents`."""
 
-from typing import Any
+from typing import Any, NamedTuple
 
-from agents import Agent, ModelBehaviorError, ModelResponse, OpenAIChatCompletionsModel, RunConfig, Runner, UserError, function_tool
+from agents import Agent, ModelResponse, OpenAIChatCompletionsModel, RunConfig, Runner, function_tool
+from agents.exceptions import MaxTurnsExceeded, ModelBehaviorError, UserError
 from agents.tool_context import ToolContext
-from openai import RateLimitError
+from openai import APIStatusError, RateLimitError
 from pydantic import TypeAdapter
-from rowlock import SignalTimeout, StepFailed, steps, task
+from rowlock import Permanent, SignalTimeout, StepFailed, steps, task
 
 import tools
 from llm import MODEL, connect
@@ -19,7 +20,7 @@ RESPONSE = TypeAdapter(ModelResponse)
 class DurableModel(OpenAIChatCompletionsModel):
     """Makes each request a step. Create one in each call of the handler."""
 
-    requests = 0
+    turn = -1
 
     async def get_response(self, *args: Any, **kwargs: Any) -> ModelResponse:
         send = super().get_response
@@ -29,10 +30,22 @@ class DurableModel(OpenAIChatCompletionsModel):
                 return RESPONSE.dump_python(await send(*args, **kwargs), mode="json", exclude_unset=True)
             except RateLimitError as error:
                 raise retry_after(error.response.headers.get("Retry-After", "")) from error
+            except APIStatusError as error:
+                if error.response.is_server_error or error.status_code in (408, 409):
+                    raise
+                raise Permanent(error) from error
 
-        name = f"model/{self.requests}"
-        self.requests += 1
-        return RESPONSE.validate_python(await steps.arun(name, request, max_attempts=5, timeout="5m"))
+        self.turn += 1
+        return RESPONSE.validate_python(await steps.arun(f"model/{self.turn}", request, max_attempts=5, timeout="5m"))
+
+
+class Run(NamedTuple):
+    user: str
+    model: DurableModel
+
+
+def name_of(call: ToolContext[Run]) -> str:
+    return f"{call.context.model.turn}/{call.tool_call_id}"  # some models reuse IDs
 
 
 def tell_model(_: object, error: Exception) -> str:
@@ -43,26 +56,29 @@ def tell_model(_: object, error: Exception) -> str:
 
 
 @function_tool(failure_error_function=tell_model)
-async def list_orders(call: ToolContext[str], limit: int) -> str:
+async def list_orders(call: ToolContext[Run], limit: int) -> str:
     """List the user's latest orders."""
-    return await steps.arun(call.tool_call_id, tools.list_orders, call.context, min(limit, 100), max_attempts=3)
+    return await steps.arun(name_of(call), tools.list_orders, call.context.user, min(limit, 100), max_attempts=3)
 
 
 @function_tool(failure_error_function=tell_model)
-async def refund(call: ToolContext[str], order: int) -> str:
+async def refund(call: ToolContext[Run], order: int) -> str:
     """Refund an order."""
-    name = f"{call.tool_call_id}/refund/{order}"
+    name = f"{name_of(call)}/refund/{order}"
     if not await steps.await_signal(f"{name}/approval", "1d", into=bool):
         return "The refund was rejected."
-    return await steps.arun(name, refund_order, call.context, order, max_attempts=3)
+    return await steps.arun(name, refund_order, call.context.user, order, max_attempts=3)
 
 
 @task(queue="support", kind="support")
 async def support(user: str, question: str) -> str:
     async with connect() as openai:
-        agent = Agent[str]("support", model=DurableModel(MODEL, openai), tools=[list_orders, refund])
+        run = Run(user, DurableModel(MODEL, openai))
+        agent = Agent[Run]("support", model=run.model, tools=[list_orders, refund])
         try:
-            result = await Runner.run(agent, question, context=user, run_config=RunConfig(tracing_disabled=True))
+            result = await Runner.run(agent, question, context=run, max_turns=8, run_config=RunConfig(tracing_disabled=True))
+        except (MaxTurnsExceeded, ModelBehaviorError) as error:
+            raise Permanent(error) from error
         except UserError as error:  # the framework wraps what tell_model raises
             raise error.__cause__ or error from None
     return str(result.final_output)

@@ -22,7 +22,7 @@ const support = task("support", { queue: "support" }, async (input: { user: stri
     messages.push(reply);
     for (const call of reply.tool_calls.filter((call) => call.type === "function")) {
       const { order } = Refund.parse(JSON.parse(call.function.arguments));
-      const name = `${call.id}/refund/${order}`;
+      const name = `${turn}/${call.id}/refund/${order}`;
       const approved = await steps.wait(`${name}/approval`, { timeout: "1d", schema: z.boolean() });
       const content = approved ? await steps.run(name, () => refundOrder(user, order)) : "The refund was rejected.";
       messages.push({ role: "tool", tool_call_id: call.id, content });

@@ -19,6 +19,6 @@ export async function refundOrder(user: string, order: number): Promise<string> 
 }
 
 /** Returns the error for a 429 response. Unlike a Snooze, it stays inside its step, where no framework can catch it. */
-export function retryAfter(header: string | null | undefined): RetryAfter {
+function retryAfter(header: string | null): RetryAfter {
   return new RetryAfter("too many requests", /^\d+$/.test(header ?? "") ? Number(header) * 1000 : "10s");
 }

@@ -1,6 +1,6 @@
 // An agent on the Vercel AI SDK, whose telemetry is off by default. Run `npx tsx vercel.ts`.
 import { createOpenAI } from "@ai-sdk/openai";
-import { Client, steps, task } from "@rowlock/sdk";
+import { Client, Permanent, steps, task } from "@rowlock/sdk";
 import { generateText, stepCountIs, streamText, type ToolSet, tool, wrapLanguageModel } from "ai";
 import { z } from "zod";
 import { endpoint, MODEL } from "./llm.js";
@@ -15,13 +15,13 @@ function toolsOf(run: DurableRun, user: string): ToolSet {
       description: "List the user's latest orders.",
       inputSchema: z.object({ limit: z.int().max(100) }),
       execute: ({ limit }, { toolCallId }) =>
-        run.guard(() => steps.run(toolCallId, () => listOrders(user, limit), { maxAttempts: 3 })),
+        run.guard(() => steps.run(run.nameOf(toolCallId), () => listOrders(user, limit), { maxAttempts: 3 })),
     }),
     refund: tool({
       description: "Refund an order.",
       inputSchema: z.object({ order: z.int() }),
       execute: async ({ order }, { toolCallId }) => {
-        const name = `${toolCallId}/refund/${order}`;
+        const name = `${run.nameOf(toolCallId)}/refund/${order}`;
         const approved = await run.guard(() => steps.wait(`${name}/approval`, { timeout: "1d", schema: z.boolean() }));
         if (!approved) return "The refund was rejected.";
         return run.guard(() => steps.run(name, () => refundOrder(user, order), { maxAttempts: 3 }));
@@ -36,8 +36,9 @@ const support = task("support", { queue: "support" }, async ({ user, question, s
   const run = new DurableRun();
   const model = wrapLanguageModel({ model: createOpenAI(endpoint).chat(MODEL), middleware: run.middleware });
   const options = { model, prompt: question, tools: toolsOf(run, user), stopWhen: stepCountIs(8) };
-  if (stream) return run.finish(streamText(options).text);
-  return (await run.finish(generateText(options))).text;
+  const result = stream ? streamText(options) : await run.finish(generateText(options));
+  if ((await run.finish(result.finishReason)) === "tool-calls") throw new Permanent("too many turns");
+  return result.text;
 });
 // #endregion
 
