@@ -19,8 +19,10 @@ const (
 	kindIdleAfter = task.Duration(time.Hour / time.Microsecond)
 )
 
-// kindCollector exports attempts by queue and kind. It sums the counts of the activity history, so Apply does no lookup for it. Every
-// member counts, and only the leader exports.
+// kindCollector exports attempts by queue and kind. It sums the counts of the activity history, so Apply does no lookup for it.
+//
+// A member counts only while it leads, so that increases can be summed over members. Every member exports the rows, so that a new leader's
+// series exist before its first attempt. Counts arrive once a second, which bounds the error at a change of leader.
 type kindCollector struct {
 	node  node.Lessor
 	flush func() // passes the newest counts to add
@@ -37,17 +39,25 @@ func newKindCollector(n node.Lessor, limit int) *kindCollector {
 		table: newKindTable(limit),
 		attempts: prometheus.NewDesc("rowlock_kind_attempts_total",
 			"Attempts by outcome: `completed`, `failed` (including timeouts and the attempts of steps), `crashed` (a worker death) "+
-				"or `other` (suspended, snoozed, requeued or cancelled). Leader only.",
+				"or `other` (suspended, snoozed, requeued or cancelled). Only the leader counts, so sum over members.",
 			[]string{"queue", "kind", "outcome"}, nil),
-		runTime: prometheus.NewDesc("rowlock_kind_attempt_seconds", "Duration of attempts, with any outcome. Leader only.",
+		runTime: prometheus.NewDesc("rowlock_kind_attempt_seconds",
+			"Duration of attempts, with any outcome. Only the leader counts, so sum over members.",
 			[]string{"queue", "kind"}, nil),
 	}
 }
 
 func (c *kindCollector) add(counts []*task.TallyCount) {
+	if len(counts) == 0 {
+		return
+	}
+	leads := c.node.Status().Serving
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, count := range counts {
+		if !leads {
+			count = &task.TallyCount{Step: count.Step, Queue: count.Queue, Kind: count.Kind, Other: count.Other}
+		}
 		c.table.add(count)
 	}
 }
@@ -59,9 +69,6 @@ func (c *kindCollector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect also exports zeros, because rate() misses the increase with which a series first appears.
 func (c *kindCollector) Collect(ch chan<- prometheus.Metric) {
-	if !c.node.Status().Serving {
-		return
-	}
 	c.flush()
 	c.mu.Lock()
 	rows := maps.Clone(c.table.rows)

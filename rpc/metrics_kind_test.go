@@ -53,9 +53,21 @@ func TestMetricsByKind(t *testing.T) {
 		}
 		old.expectCall("GET", "/metrics", "", `rowlock_kind_attempt_seconds_sum{kind="mail",queue="q"} 3`)
 
+		time.Sleep(2 * time.Second)
+		for _, m := range group {
+			if _, ok := series(t, m.registry)[mailCompleted]; !ok {
+				t.Error("a member lacks the series before a failover")
+			}
+		}
 		lead := old.handOver(group)
-		if a, b := series(t, lead.registry)[mailCompleted], series(t, old.registry)[mailCompleted]; a != 1 || b != 0 {
-			t.Errorf("the new leader exports %v and the old one %v, want 1 and nothing", a, b)
+		session = lead.session("q")
+		for range 2 {
+			lead.enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
+			end(lead.leaseNext(session), completed)
+		}
+		time.Sleep(2 * time.Second)
+		if a, b := series(t, lead.registry)[mailCompleted], series(t, old.registry)[mailCompleted]; a != 2 || b != 1 {
+			t.Errorf("the new leader exports %v and the old one %v, want 2 and 1", a, b)
 		}
 	})
 }
