@@ -43,6 +43,7 @@ func TestPutNamesAnOutdatedRun(t *testing.T) {
 		{"payload", failed, newPayload, "in its payload" + remedy + "run 'rowlock task retry ID --payload JSON'"},
 		{"queue", unserved, func(t *pb.NewTask) { t.Queue = "new" }, "in its queue" + remedy + "run 'rowlock task retry ID --queue new'"},
 		{"kind", failed, func(t *pb.NewTask) { t.Kind = "new" }, "'rowlock task cancel ID' and 'rowlock schedule backfill s --from TICK --to TICK'"},
+		{"a run that a tick can replace", unserved, func(t *pb.NewTask) { t.Kind = "new" }, "the next tick may cancel it"},
 		{"another option", failed, func(t *pb.NewTask) { t.Labels = map[string]string{"release": "2"} }, ""},
 		{"a run that waits for its turn", waiting, newPayload, ""},
 		{"a first attempt", running, newPayload, ""},

@@ -7,15 +7,22 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// level5Server reports feature level 5, a cluster time that is ahead, and clocks set to 1970. It implements nothing else.
+// level5Server reports feature level 5, a cluster time that is ahead, and clocks set to 1970. It knows no alert condition.
 type level5Server struct {
 	rowlockv1.UnimplementedClusterServiceServer
+	rowlockv1.UnimplementedAlertServiceServer
+}
+
+func (level5Server) PutAlert(context.Context, *rowlockv1.PutAlertRequest) (*rowlockv1.PutAlertResponse, error) {
+	return nil, status.Error(codes.InvalidArgument, "a condition is required: schedules, failure_rate, age_seconds or dead_letters")
 }
 
 func (level5Server) GetStatus(context.Context, *rowlockv1.GetStatusRequest) (*rowlockv1.GetStatusResponse, error) {
@@ -36,6 +43,7 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 	}
 	server := grpc.NewServer()
 	rowlockv1.RegisterClusterServiceServer(server, level5Server{})
+	rowlockv1.RegisterAlertServiceServer(server, level5Server{})
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
 	const want = "requires feature level 6"
@@ -64,6 +72,10 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 	code, _, stderr = run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
 	if code != 0 || !strings.Contains(stderr, "tasks early") || !strings.Contains(stderr, "away from this machine's") {
 		t.Errorf("rewind-time: got exit code %d and %q, want 0 and warnings about the level and the clocks", code, stderr)
+	}
+	code, _, stderr = run(t, listener.Addr().String(), "alert", "put", "a", "--queue-warnings")
+	if code != cli.ExitRefused || !strings.Contains(stderr, "upgrade all members") {
+		t.Errorf("an alert on queue warnings: got exit code %d and %q, want advice to upgrade", code, stderr)
 	}
 	c, err := client.New(client.Config{Addrs: []string{listener.Addr().String()}})
 	if err != nil {

@@ -107,3 +107,15 @@ func TestSendThroughProxy(t *testing.T) {
 		t.Errorf("a forbidden address was passed to the proxy: %v", err)
 	}
 }
+
+func TestEndedQueueWarningsAreMarked(t *testing.T) {
+	for _, condition := range []string{Failing, Hung} {
+		ended := Cause{ID: condition + "/a", Queue: "a", Condition: condition}
+		current := Cause{ID: condition + "/b", Queue: "b", Condition: condition}
+		r := Record{Causes: []Cause{ended, current}}
+		text := r.observed([]Cause{current}).message(firing, "", time.Time{}).Text
+		if !strings.Contains(text, "- (ended) a:") || !strings.Contains(text, "- b:") {
+			t.Errorf("%s: got %q, want only queue a marked as ended", condition, text)
+		}
+	}
+}

@@ -171,14 +171,15 @@ func (e *Schedule) Error() string {
 			return fmt.Sprintf("schedule %q already has a queued tick, and its overlap policy allows only one: "+
 				"wait for the unfinished run, or find it with 'rowlock schedule history' and end it with 'rowlock task cancel ID'", e.Name)
 		}
+		const ifOutdated = "; if the schedule has changed, first see its health with 'rowlock schedule get'"
 		if e.Group == task.NoGroup {
 			return fmt.Sprintf("task %[1]s of schedule %[2]q has not finished, and the overlap policy forbids another run: "+
-				"if it is waiting, run it now with 'rowlock task retry %[1]s', or cancel it with 'rowlock task cancel %[1]s'", e.ID, e.Name)
+				"if it is waiting, run it now with 'rowlock task retry %[1]s', or cancel it with 'rowlock task cancel %[1]s'"+ifOutdated, e.ID, e.Name)
 		}
 		what := [...]string{task.WorkflowGroup: "workflow", task.BatchGroup: "batch"}[e.Group]
 		return fmt.Sprintf("%[1]s %[2]s of schedule %[3]q has not finished, and the overlap policy forbids another run: "+
 			"wait, run a task that is in its backoff now with 'rowlock task retry ID', "+
-			"or cancel the run with 'rowlock %[1]s cancel %[2]s'", what, e.ID, e.Name)
+			"or cancel the run with 'rowlock %[1]s cancel %[2]s'"+ifOutdated, what, e.ID, e.Name)
 	case task.UniqueTaken:
 		return fmt.Sprintf("the unique key is taken by task %s", e.ID)
 	}

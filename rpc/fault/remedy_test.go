@@ -35,8 +35,10 @@ func TestSizeErrorsNameARemedy(t *testing.T) {
 func TestOverlapErrorsOfferARetry(t *testing.T) {
 	for _, group := range []task.GroupKind{task.NoGroup, task.WorkflowGroup, task.BatchGroup} {
 		err := &Schedule{Name: "s", Code: task.ScheduleOverlap, ID: 1, Group: group}
-		if got := err.Error(); !strings.Contains(got, "rowlock task retry") {
-			t.Errorf("got %q, want it to name 'rowlock task retry'", got)
+		for _, want := range []string{"rowlock task retry", "rowlock schedule get"} {
+			if got := err.Error(); !strings.Contains(got, want) {
+				t.Errorf("got %q, want it to name %q", got, want)
+			}
 		}
 	}
 }

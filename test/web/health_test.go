@@ -286,7 +286,8 @@ func TestRetryStartsOnlyTheOldestRun(t *testing.T) {
 	definition := `{"spec": {"expression": "` + nightly(0) + `"}, "task": {"queue": "books", "max_attempts": 1}`
 	call(t, "PUT", address, "", definition+`, "overlap": "allow"}`, "")
 	call(t, "POST", s.url+"v1/tasks", "", `{"tasks": [{"queue": "books", "max_attempts": 1}]}`, "")
-	for range 23 {
+	oldest := call(t, "POST", address+":trigger", "", `{}`, "task_id")
+	for range 22 {
 		call(t, "POST", address+":trigger", "", `{}`, "")
 	}
 	s.visit(t, "#/schedules/close")
@@ -296,6 +297,7 @@ func TestRetryStartsOnlyTheOldestRun(t *testing.T) {
 	call(t, "PUT", address, "", definition+`}`, "")
 	s.click(t, "Retry the oldest failed run")
 	s.see(t, "22 later failed runs will remain")
+	s.see(t, "Task "+oldest+" failed: the ledger is locked")
 	s.see(t, "After a newer run succeeds, use Retry in")
 	s.confirmRetry(t)
 	s.awaitAPI(t, "tasks?queue=books", `r.tasks.flatMap((task, i) => task.state === "pending" ? [i] : [])`, "1")

@@ -106,6 +106,10 @@ values of --format are:
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			resp, err := c.AlertAPI.PutAlert(ctx, req)
+			// A server before 0.9.0 ignores the field, and so may find no condition.
+			if err != nil && req.GetQueueWarnings() && strings.Contains(err.Error(), "a condition is required") {
+				return cli.Exitf(cli.ExitRefused, "the leader does not support --queue-warnings: upgrade all members to 0.9.0 or later")
+			}
 			if err != nil {
 				return err
 			}

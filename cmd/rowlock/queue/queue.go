@@ -167,7 +167,12 @@ queue. Enqueueing to the same name creates the queue again.`,
 		if err != nil {
 			return err
 		}
-		if err := confirm.Ask(true, "delete queue %s with its settings and its %s", args[0], render.Count(int(resp.GetQueue().GetHistoryTasks()), "finished task")); err != nil {
+		finished := render.Count(int(resp.GetQueue().GetHistoryTasks()), "finished task")
+		usedBy := ""
+		if !confirm.Yes {
+			usedBy = describeSchedules(schedulesOf(ctx, c, args[0]))
+		}
+		if err := confirm.Ask(true, "delete queue %s with its settings and its %s%s", args[0], finished, usedBy); err != nil {
 			return err
 		}
 		deleted, err := c.QueueAPI.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: args[0], RequestId: cli.NewRequestID()})

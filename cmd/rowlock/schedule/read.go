@@ -209,9 +209,19 @@ func encodedJSON(value []byte) bool {
 	return err == nil && json.Valid(decoded) && strings.ContainsRune("{[", rune(decoded[0]))
 }
 
+// hasCronKey reports whether a schedule or its spec names the expression as the flag --cron does.
+func hasCronKey(object map[string][]byte) bool {
+	var spec map[string]json.RawMessage
+	_ = json.Unmarshal(object["spec"], &spec) // reported when the schedule is parsed
+	return object["cron"] != nil || spec["cron"] != nil
+}
+
 func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
 	if given(object["redacted"]) {
 		return e, errors.New("it is redacted and lacks its payloads: get it with a token that has the reader role")
+	}
+	if hasCronKey(object) {
+		return e, &fields.UnknownError{Name: "cron", Where: `{"spec": {"expression": …}}`}
 	}
 	object = maps.Clone(object)
 	if prefix := object["import_prefix"]; prefix != nil && json.Unmarshal(prefix, &e.importPrefix) != nil {

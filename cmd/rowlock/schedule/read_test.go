@@ -28,6 +28,8 @@ func TestMalformedFilesAreRefused(t *testing.T) {
 		`{"name":"a","expression":"@daily","task":{"queue":"q"}}`:            `write {"spec": {"expression"`,
 		`{"name":"a","task":{"queue":"q","payload":"eyJhIjoxfQ=="}}`:         "looks like base64",
 		`{"name":"a","task":{"queue":"q"},"revision":"1","redacted":true}`:   "redacted",
+		"name: a\ncron: 0 3 * * *\ntask: {queue: q}\n":                       `write {"spec": {"expression"`,
+		"name: a\nspec:\n  cron: 0 3 * * *\n":                                `write {"spec": {"expression"`,
 		"MAILTO=a@example.com\n20 3 * * 1-6 ./backup\n":                      "looks like a crontab",
 		"apiVersion: batch/v1\nkind: CronJob\n":                              "Kubernetes manifest",
 		`{"apiVersion":"batch/v1","kind":"CronJob","metadata":{"name":"a"}}`: "schedule import",

@@ -176,6 +176,10 @@ trigger with the same {{nominal_date}} may.`,
 			if err != nil {
 				return err
 			}
+			created := cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId())
+			for _, tick := range replacedBy(ctx, c, args[0], created) {
+				fmt.Fprintln(p.Stderr, describeReplacedRun(args[0], tick))
+			}
 			for _, run := range resp.GetFailedRuns() {
 				fmt.Fprintln(p.Stderr, describeFailedRun(run))
 			}
@@ -188,7 +192,7 @@ trigger with the same {{nominal_date}} may.`,
 				fmt.Fprintln(p.Stderr, "Queued: the task is enqueued when the previous run finishes.")
 				return nil
 			}
-			_, err = fmt.Fprintln(p.Stdout, cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId()))
+			_, err = fmt.Fprintln(p.Stdout, created)
 			return err
 		})
 	}

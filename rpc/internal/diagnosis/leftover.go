@@ -90,9 +90,18 @@ func (x *scheduleExam) outdatedRuns() (found []leftover) {
 		}
 		text := fmt.Sprintf("the run of %s (task %s) is unfinished, and differs from the schedule in its %s: to keep its period, %s",
 			clock(run.Nominal), drift.ID, outdatedFields(drift), x.remedy(run, drift))
+		if x.tickMayReplace(run, drift) {
+			text += "; if no worker can run it, the next tick may cancel it, and its period then needs a backfill"
+		}
 		found = append(found, leftover{drift.ID, text})
 	}
 	return found
+}
+
+// tickMayReplace reports whether a tick can replace an outdated run. Whether it does depends on the workers at that time.
+func (x *scheduleExam) tickMayReplace(run *period, drift task.Drift) bool {
+	holdsBackTicks := run.open && x.of.Policy.Overlap == task.OverlapSkip
+	return holdsBackTicks && run.Group == task.NoGroup && (drift.Kind || drift.Payload || drift.Removed)
 }
 
 // troubledTasks returns the tasks of a run that have failed, have not reached their handler or lack a worker.

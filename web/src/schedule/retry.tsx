@@ -69,7 +69,9 @@ const timeOf = (s: Schedule, run: Run) => (run.nominal_at ? dayTime(run.nominal_
 const describe = (runs: Run[]) => (runs.length === 1 ? "the failed run" : plural(runs.length, "failed run"));
 
 /** It selects only dead letters and tasks in a backoff, so it cannot repeat a run that has succeeded since the page was loaded. */
-function retry(s: Schedule, runs: Run[], queue: string, remark = "") {
+function retry(s: Schedule, runs: Run[], queue: string, remark = "", failed?: Task) {
+  // The health's reason can be about any of the failed runs.
+  const coversHealth = failedRuns(s).every((r) => runs.some((run) => idOf(run) === idOf(r)));
   operate({
     action: "retry",
     selection: { queue, where: runs.map(tasksOf).join(" || ") },
@@ -79,9 +81,14 @@ function retry(s: Schedule, runs: Run[], queue: string, remark = "") {
         <p>
           Scheduled for {runs.map((run) => timeOf(s, run)).join("; ")}. {remark}
         </p>
-        {s.health?.task_id && (
+        {coversHealth && s.health?.task_id && (
           <p class="wrap">
             <Explanation text={s.health.reason} zone={zoneOf(s)} />
+          </p>
+        )}
+        {!coversHealth && failed && (
+          <p class="wrap">
+            Task {failed.id} failed: {failed.errors.at(-1)?.message.split("\n", 1)}
           </p>
         )}
       </>
@@ -107,7 +114,8 @@ async function retryOldest(s: Schedule) {
     );
   }
   if (own.some((t) => t.state === "dead_letter")) remarks.push("New ticks do not wait for a retried dead letter.");
-  retry(s, [oldest], queueOf(own), remarks.join(" "));
+  const failed = own.find((t) => t.errors.length > 0);
+  retry(s, [oldest], queueOf(own), remarks.join(" "), failed);
 }
 
 export function RetryButton({ of: s, run, small = false }: { of: Schedule; run?: Run; small?: boolean }) {
