@@ -48,7 +48,11 @@ func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
 	tick := tickRef{schedule: s.Name, nominal: run.Nominal}
 	var current map[taskForm]bool // built on demand, because that expands every template
 	for _, id := range ids {
-		r := m.tasks.at(m.index.get(id))
+		slot := m.index.get(id)
+		if slot == 0 {
+			continue
+		}
+		r := m.tasks.at(slot)
 		if m.wasAddedToBatch(r, run) {
 			continue
 		}
@@ -133,7 +137,7 @@ func (m *Machine) templateFor(s *Schedule, run *Run, r *record) *NewTask {
 	templates := s.Group.Tasks
 	if run.Group == BatchGroup {
 		position := int(r.id - run.ID - 1)
-		if len(templates) != m.membersOf(run.ID) || position >= len(templates) {
+		if len(templates) != m.membersOf(run.ID) || position < 0 || position >= len(templates) {
 			return nil
 		}
 		return &templates[position]
