@@ -25,6 +25,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/suite"
 )
 
 // hostile has what a terminal, YAML or a reader of lines would interpret. Each output line that starts with "forged" is a failure.
@@ -160,6 +161,7 @@ var readingVerbs = []string{
 
 // TestUsersTextStaysText runs every command that connects to a cluster, in every format, against hostile text.
 func TestUsersTextStaysText(t *testing.T) {
+	suite.System(t)
 	t.Chdir(t.TempDir())
 	server := started(t, "server", "--data-dir", "data", "--bootstrap-expect", "1", "--session-ttl", "5m")
 	defer server.stop()

@@ -66,6 +66,7 @@ const endAtOnce = "GORACE=atexit_sleep_ms=0"
 
 // TestServer runs each transcript against its own in-process dev server.
 func TestServer(t *testing.T) {
+	suite.System(t)
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/server", Cmds: scriptCommands, RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
