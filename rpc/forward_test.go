@@ -123,7 +123,9 @@ func TestPartlyAppliedRequestIsNotRepeated(t *testing.T) {
 			list[message.PartTasks].DependsOn = []string{parent} // the parent has finished, so the second part reads the history
 			info := &grpc.UnaryServerInfo{FullMethod: pb.TaskService_Enqueue_FullMethodName}
 			_, err := m.server.forward.Unary(node.BeginCall(t.Context(), m.node.Timeline()), &pb.EnqueueRequest{Tasks: list}, info, func(ctx context.Context, req any) (any, error) {
-				return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest))
+				// Enqueue converts the error itself, but other handlers rely on the forwarder.
+				reply, _, err := tasks.enqueueParts(ctx, req.(*pb.EnqueueRequest))
+				return reply, err
 			})
 			if fault.Reason(fault.Status(err)) != "unknown_outcome" {
 				t.Errorf("%s: the call ended with %v", queue, err)
