@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -65,7 +66,16 @@ func TestBegunWorkOvertakesABacklog(t *testing.T) {
 	fixture.Check(t, err)
 	backlog, err := c.EnqueueMany(ctx, []client.NewTask{{Args: Export{}}, {Args: Export{}}, {Args: Export{}}})
 	fixture.Check(t, err)
-	dependent, err := c.Enqueue(ctx, Export{}, client.DependsOn(backlog[0].ID))
+	dependent, err := c.Enqueue(ctx, Export{}, client.DependsOnEnd(backlog[0].ID))
 	fixture.Check(t, err)
-	fixture.Equal(t, "position of the dependent task", positionOf(t, c, dependent.ID), 2)
+
+	// A later log entry unblocks the task, so a worker that ran meanwhile could take one of the backlog first.
+	_, err = c.Cancel(ctx, backlog[0].ID)
+	fixture.Check(t, err)
+	eventually.True(t, "the dependent task is pending", func() bool {
+		info, err := c.Get(ctx, dependent.ID)
+		fixture.Check(t, err)
+		return info.State == client.Pending
+	})
+	fixture.Equal(t, "position of the dependent task", positionOf(t, c, dependent.ID), 1)
 }
