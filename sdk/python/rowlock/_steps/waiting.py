@@ -73,11 +73,18 @@ class Waits:
                         journal.check_open()
                         journal.check()
                         woken = me.future()
-                        reads = me.due or me.polling
-                        pause = None if reads else Pause(woken, self._decide()) if next(iter(self.all)) is me else woken
+                        pause = None
+                        if not me.due and not me.polling:
+                            is_oldest = next(iter(self.all)) is me
+                            pause = Pause(woken, self._decide()) if is_oldest else woken
                     if pause is not None:
                         yield pause
-                    elif me.withdrawn or (yield from self._poll(me) if me.polling else self._read(me)):
+                        continue
+                    if me.withdrawn:
+                        return
+                    read = self._poll if me.polling else self._read
+                    ended = yield from read(me)
+                    if ended:
                         return
         except BaseException:
             self._order.release()
