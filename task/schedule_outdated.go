@@ -35,7 +35,8 @@ func (p replacement) keeps(id ID, origin TickOrigin) bool {
 	if !p.isOutdated(r, &current) {
 		return true
 	}
-	// The handler may have come back since the run last tried it. Whoever triggers the schedule can retry or cancel the run instead.
+	// The handler may have come back since the run last tried it. An operator who triggers the schedule can retry or cancel the run
+	// instead.
 	operatorDecides := origin == FromTrigger && m.level >= levelTriggerKeepsRun
 	if m.coldOf(r).unreached.Since != 0 && !operatorDecides {
 		return false

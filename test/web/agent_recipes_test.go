@@ -95,7 +95,7 @@ func (r *recipeRun) decide(order int, approved bool) {
 	must(r.t, err)
 }
 
-// awaitCalls waits until the stand-in has had at least so many requests and refunds.
+// awaitCalls waits until the stand-in has received at least the given numbers of requests and refunds.
 func (r *recipeRun) awaitCalls(requests, refunds int) {
 	r.t.Helper()
 	eventually.Within(r.t, waitTimeout, fmt.Sprintf("%d requests and %d refunds", requests, refunds), func() bool {

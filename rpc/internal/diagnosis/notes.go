@@ -20,8 +20,8 @@ func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time 
 	return tasks.LastFailure
 }
 
-// hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. Whoever
-// acknowledges a run's retries expects it to be late, but not to hang.
+// hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. An
+// operator who acknowledges a run's retries expects it to be late, but not to hang.
 func (x *scheduleExam) hasDeadlinePerAttempt(run task.ID) bool {
 	return x.of.Policy.Deadline == 0 && x.RetriesAcknowledged(x.of.Name, run)
 }
