@@ -11,9 +11,21 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Exchange is the unary counterpart of the Work stream. In one request, a worker reports which
-// attempts have started and ended, and asks for more tasks. The last outcomes and the new leases
-// share a log entry.
+// This file serves Exchange, the unary counterpart of the Work stream, which workers use over
+// HTTP (docs/api/exchange.md). In one request, a worker reports which attempts have started,
+// sends the outcomes of those that have ended, and asks for more tasks. Each attempt is
+// identified by the token of its lease.
+//
+// A request gets its tasks in one of two ways:
+//
+//   - With outcomes, it proposes them and a Lease command in the same log entry, so that a busy
+//     worker needs one commit for both (finishAndLease).
+//   - Without outcomes, it is served like a Lease request, and can wait for a task (await in
+//     lease.go).
+//
+// If a response is lost, its tasks are leased to a worker that does not know of them. A request
+// can therefore carry an ID, under which the leader remembers the tasks and replays them to a
+// retry (exchangeWithReplay, replay_cache.go).
 
 // Exchange records starts and outcomes, and leases more tasks. Authorizing the session is
 // enough, because every outcome is bound to it.
@@ -38,26 +50,30 @@ func (s *Service) Exchange(
 
 	maxTasks := int(req.GetMaxTasks())
 	if req.GetRequestId() != "" && maxTasks > 0 {
-		return s.exchangeOnce(ctx, req)
+		return s.exchangeWithReplay(ctx, req)
 	}
 	heard := s.dispatch.losses.now()
 	resp, _, err := s.exchange(ctx, &session, req, heard, maxTasks, message.ExchangeWait(req))
 	return resp, err
 }
 
-// exchangeOnce serves a request that leases tasks under a request ID. A retry receives the
+// exchangeWithReplay serves a request that leases tasks under a request ID. A retry receives the
 // tasks of the earlier response, or new ones if none of those is still leased. Its outcomes are
 // proposed again, because their tokens make them idempotent.
 //
+// A retry can arrive while the original is still being served, so each first takes the claim on
+// the ID. A claim is a lock that also carries the tasks of the previous response.
+//
 // Invariant: only the request that holds the claim on an ID returns tasks, and these are either
 // all replayed or all new.
-func (s *Service) exchangeOnce(
+func (s *Service) exchangeWithReplay(
 	ctx context.Context, req *pb.ExchangeRequest,
 ) (*pb.ExchangeResponse, error) {
 	heard := s.dispatch.losses.now()
 	deadline := time.Now().Add(message.ExchangeWait(req))
 
-	// The claim is nil if a long poll with the same ID still holds it at the deadline.
+	// The claim is nil if a long poll with the same ID still holds it at the deadline. This
+	// request then records its outcomes, but returns no tasks.
 	claim, err := s.claimRequest(ctx, req.GetSessionId(), req.GetRequestId(), deadline)
 	if err != nil {
 		return nil, err
@@ -73,6 +89,7 @@ func (s *Service) exchangeOnce(
 		return nil, err
 	}
 
+	// Lease new tasks only if there are none to replay.
 	var replayed []task.Leased
 	maxTasks := 0
 	if claim != nil && !session.Draining {
@@ -99,15 +116,18 @@ func (s *Service) exchangeOnce(
 		}
 	}
 	resp.Replayed = new(true)
-	resp.Tasks, err = s.leased(ctx, session.ID, replayed, true /* replayed */)
+	resp.Tasks, err = s.responseTasks(ctx, session.ID, replayed, true /* replayed */)
 	if err != nil {
 		return nil, err
 	}
 	return resp, nil
 }
 
-// exchange records the outcomes of a request and leases up to maxTasks. It returns the response
-// and the tasks in it. heard is when the request arrived; see lossLedger.
+// exchange records the outcomes of a request and leases up to maxTasks. Without outcomes, it
+// waits up to wait for the first task. It returns the response and the tasks in it.
+//
+// heard is when the request arrived, on the clock of lossLedger, which uses it to decide whether
+// a lost lease counts against its task.
 func (s *Service) exchange(
 	ctx context.Context,
 	session *task.Session,
@@ -121,6 +141,8 @@ func (s *Service) exchange(
 		resp.Refused = append(resp.Refused, newRefusal(token, err))
 	})
 
+	// The requester represents this request in the dispatcher, which delivers its tasks to call.
+	// A draining session keeps a capacity of 0, so it gets none.
 	call := newLeaseCall()
 	requester := newLeaseRequester(session, call.deliver)
 	requester.heard.Store(heard)
@@ -141,8 +163,8 @@ func (s *Service) exchange(
 		return nil, nil, err
 	}
 
-	tasks = s.fitting(session.ID, tasks)
-	resp.Tasks, err = s.leased(ctx, session.ID, tasks, false /* replayed */)
+	tasks = s.trimToResponse(session.ID, tasks)
+	resp.Tasks, err = s.responseTasks(ctx, session.ID, tasks, false /* replayed */)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -168,8 +190,9 @@ func checkExchange(req *pb.ExchangeRequest) error {
 	})
 }
 
-// finishAndLease records outcomes, adds their acknowledgements to resp, and returns the tasks
-// that were leased with the last of them. After an error, leases that were already granted are
+// finishAndLease records outcomes, adds their acknowledgements to resp, and returns newly leased
+// tasks. Outcomes that exceed one Finish command are proposed in parts, one after another, and
+// the Lease command joins the last part. After an error, leases that were already granted are
 // released.
 func (s *Service) finishAndLease(
 	ctx context.Context,
@@ -206,12 +229,14 @@ func (s *Service) finishAndLease(
 
 // finishResult is the result of a Finish command.
 type finishResult struct {
-	items []task.Item
-	err   error
+	items []task.Item // one for each outcome, in the same order
+	err   error       // set if the command failed as a whole
 }
 
-// finishOnce proposes outcomes and, unless requester is nil, its only Lease command in the same
-// entry.
+// finishOnce proposes outcomes as a Finish command, and returns the channel that receives its
+// result. Unless requester is nil, the same entry has a Lease command for it, whose tasks are
+// delivered before that result. Unlike a stream in dispatcher.finish, the requester leases only
+// this once.
 func (d *dispatcher) finishOnce(
 	outcomes []task.Outcome, requester *leaseRequester,
 ) <-chan finishResult {
