@@ -1,4 +1,21 @@
-"""Decides when leased tasks start and stop. An executor runs them, in this process or in child processes."""
+"""Decides when a worker's leased tasks start and stop.
+
+The `Dispatcher` stands between a `Session`, which leases tasks from the servers and delivers their outcomes,
+and an `Executor`, which runs handlers in this process or in child processes. Both report events through the
+`on_*` methods on one thread, the loop, so the dispatcher needs no locks. `Dispatcher._step` is one pass of
+that loop.
+
+A lease is the right to run one attempt of a task, and is identified by a token. It is in one of these states:
+
+- Queued: it waits for a slot, one of the places for a running handler. When handlers are quick, the worker
+  prefetches more tasks than it has slots. `Pace` decides how many, and how long each may wait (its patience).
+- Blocked: it waits for an earlier attempt of its task to end, or for a process of its own.
+- Running: the executor has it. A timeout, cancellation, lost lease or shutdown asks the handler to stop.
+- Stuck: its handler has not stopped in time. The attempt is over and its slot is free, but it still runs.
+
+A task that will not start here is released, which requeues it at once, or snoozed, which requeues it after a
+delay. Neither uses up an attempt.
+"""
 
 from __future__ import annotations
 
@@ -40,15 +57,15 @@ MIN_PATIENCE = 0.5
 # of the default session TTL: a false alarm only releases tasks, but a missed one runs them twice.
 STALL = 3.0
 
-# The least time between two reviews of the prefetched tasks. A task's patience can approach 0
-# without running out, and the loop would then spin.
+# The least time between two reviews, which look for prefetched tasks that have waited too long. A task's
+# patience can approach 0 without running out, and the loop would then spin.
 MIN_REVIEW = 0.002
 
 # The delay of a task that cannot start here yet. If it were released, it would come straight back.
 SNOOZE = 1.0
 
-# The longest time that outcomes wait for a larger batch. They wait only while over half of the
-# prefetch is queued, and that is work for half of `_pace.WINDOW`.
+# The longest time that outcomes wait for a larger batch. They wait only while over half of the prefetched
+# tasks are queued. Those last for about half of `_pace.WINDOW`, which is this long.
 LINGER = 0.01
 
 # Bounds the memory for the IDs of tasks that need a process of their own. A task that is forgotten
@@ -58,6 +75,7 @@ MAX_SUSPECTS = 1000
 # Bounds the length of a log line that lists tasks.
 MAX_LOGGED_TASKS = 16
 
+# The message of the crash that is reported for a lease that was given up; see `on_lost_contact`.
 LOST_CONTACT = "the worker lost contact with the servers, and stopped the handler"
 
 
@@ -66,15 +84,23 @@ class Settings:
     """The part of a worker's settings that does not depend on the application's code."""
 
     info: Message
+    """The description of the worker that opens a session, including its ID and queues."""
     concurrency: int
+    """How many handlers may run at once."""
     grace_period: float
+    """How long handlers may continue after a shutdown begins."""
     stop_timeout: float
+    """How long a handler has to stop after a timeout or a lost lease, before it is stuck."""
     cleanup_timeout: float
+    """How long a stuck handler has to clean up once it is interrupted."""
     until_empty: bool
+    """Whether to stop when no lease is held and no task is pending."""
     max_tasks: int
+    """How many attempts to run before stopping, or 0 for no limit."""
     prefetch: bool
+    """Whether the worker may lease more tasks than it has slots."""
     plain_names: list[str]
-    """Of the qualified tasks that declare no aliases."""
+    """The unqualified names of the tasks that have a qualified name and no aliases; see `Dispatcher.on_open`."""
 
 
 class Executor(Protocol):
@@ -130,6 +156,7 @@ class Dispatcher:
     """Connects sessions to an executor. Its state belongs to the loop's thread.
 
     `stop_requests` returns 0 to keep running, 1 to stop, and more to skip the grace period.
+    `helper` is a process that sends heartbeats while this one cannot, and reports its death.
 
     Invariants:
     - A lease is in at most one of `_queued`, `_blocked` and `_running`. One that finishes while it
@@ -155,7 +182,7 @@ class Dispatcher:
         self._stop_requests = stop_requests
         self._helper = helper
         self._sessions: list[Session] = []  # the last one leases tasks
-        self._search: threading.Thread | None = None  # for tasks that wait under plain names
+        self._search: threading.Thread | None = None  # see `on_open`
 
         # The leases, from their arrival until their outcomes are passed to their sessions.
         self._queued: deque[Lease] = deque()  # waiting for a slot, oldest first
@@ -168,7 +195,7 @@ class Dispatcher:
 
         self._review_at = math.inf  # when a prefetched task may be overdue
         self._ticked_at = now()
-        self._stalled_at = 0.0  # when the last stall ended
+        self._stalled_at = 0.0  # when the loop last resumed after being blocked for over STALL
         self._updated_at = 0.0  # when the sessions last received outcomes
 
         # Whether the worker stops, and why.
@@ -179,7 +206,9 @@ class Dispatcher:
 
         executor.attach(self)
 
-        # Without a second process, starts are reported when tasks are leased, so none may wait.
+        # A crash counts against the tasks that are reported as started. If no second process would survive
+        # to report them, all tasks are reported when they are leased. A prefetched task could then be
+        # blamed for a crash without having run, so such a worker does not prefetch.
         has_second_process = executor.supervised or helper is not None
         prefetches = settings.prefetch and has_second_process
         self._pace = Pace(executor.slots(), fixed=None if prefetches else 0)
@@ -205,6 +234,7 @@ class Dispatcher:
         self._stopping = True
 
     def _open_session(self) -> None:
+        """Open the session that leases tasks from now on. Earlier sessions stay listed until they have closed."""
         self._sessions = [s for s in self._sessions if not s.closed]
         session = Session(
             self._client,
@@ -244,7 +274,10 @@ class Dispatcher:
             log.warning("handlers did not stop, so other workers will run %s", names)
 
     def _wait_for_grace_period(self) -> None:
-        """Let the handlers finish. A drain has no time limit until the worker is also asked to stop."""
+        """Let the handlers finish, for up to the grace period.
+
+        If an operator is draining the worker, that period begins only when the worker is also asked to stop.
+        """
         deadline = math.inf
         while self._busy() and now() < deadline:
             requests = self._stop_requests()
@@ -256,12 +289,14 @@ class Dispatcher:
             self._step()
 
     def _wait_while_busy(self, limit: float) -> None:
+        """Run the loop until nothing is left to wait for, or for `limit` seconds."""
         self._executor.flush()
         deadline = now() + limit
         while self._busy() and now() < deadline:
             self._step()
 
     def _active(self) -> list[Lease]:
+        """Return the running leases that are not stuck."""
         return [lease for lease in self._running.values() if not lease.stuck]
 
     def _busy(self) -> bool:
@@ -319,6 +354,7 @@ class Dispatcher:
             retired.update(outcomes)
 
     def _has_run_max_tasks(self) -> bool:
+        """Report whether `max_tasks` attempts have started, and all of them are over."""
         limit = self._settings.max_tasks
         if not limit or self._started < limit:
             return False
@@ -349,7 +385,11 @@ class Dispatcher:
     # Starting tasks
 
     def _return_overdue(self, time: float) -> None:
-        """Return the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order."""
+        """Release the prefetched tasks that have waited too long, so that other workers can run them.
+
+        The tasks behind a released one would overtake it, so they are released too, provided that the servers
+        can restore their places in the queue (`Lease.can_undo`).
+        """
         self._review_at = math.inf
         returned = False
         free_slots = self._executor.room()  # the first tasks are about to take them
@@ -390,13 +430,15 @@ class Dispatcher:
             return False
         earlier = self._running.get(lease.task_id)
 
-        # A cluster that starts from copied directories issues tokens again.
-        # A released task returns with another one.
+        # A cluster that starts from copied data directories can issue a token that a handler here still
+        # uses. The servers could not tell the two leases apart, so stop that handler and release the new
+        # lease. Its task comes back with another token.
         holder = self._executor.holder(lease.token)
         if holder is not None:
             self.on_revoked(holder, "lease_lost")
             lease.reissued = True
 
+        # A lease from before a stall may have expired, and its task may be running elsewhere.
         may_be_lost = lease.requested_at < self._stalled_at
         if lease.reissued or may_be_lost or self._stopping:
             self._release(lease)
@@ -433,7 +475,7 @@ class Dispatcher:
 
     def _block(self, lease: Lease, time: float) -> None:
         """Keep a lease for the next dispatch, or snooze its task if it has waited too long."""
-        # The timeout runs from the lease, and nine tenths of it are reserved for the handler.
+        # The timeout began when the task was leased, so waiting may use only a tenth of it.
         waited = time - lease.received_at
         if waited > lease.timeout / 10:
             self._finish(lease, snoozed_seconds=SNOOZE)
@@ -443,12 +485,14 @@ class Dispatcher:
     # Ending tasks
 
     def _release(self, lease: Lease) -> None:
+        """Give a task back without using an attempt. If it is marked as unstarted, it also regains its place."""
         if lease.can_undo:
             self._finish(lease, released=True, unstarted=True)
         else:
             self._finish(lease, released=True)
 
     def _finish(self, lease: Lease, **result: object) -> None:
+        """End a lease with an outcome that has the fields in `result`."""
         self._send(lease, lease.outcome(**result))
 
     def _send(self, lease: Lease, outcome: Message) -> None:
@@ -504,7 +548,11 @@ class Dispatcher:
             self._release_key(lease.key)
 
     def _release_key(self, key: tuple[str, str]) -> None:
-        """Release the prefetched tasks of a key that is now held. The servers do not revoke their leases."""
+        """Release the prefetched tasks of a queue and fair key, which a handler has just put on hold.
+
+        A hold pauses the tasks with that key, but the servers do not revoke the leases that they have already
+        granted.
+        """
         queued = self._queued
         self._queued = deque()
         for lease in queued:
@@ -523,12 +571,16 @@ class Dispatcher:
             del self._running[lease.task_id]
 
     def on_killed(self, leases: list[Lease]) -> None:
-        """Handle tasks whose process the worker killed. Those that were not the reason keep their attempt."""
+        """Handle tasks whose process the worker killed.
+
+        A task that timed out fails. Others that have no outcome yet are released. They include bystanders,
+        which were not asked to stop and only shared the process.
+        """
         has_bystanders = any(not lease.cause for lease in leases)
         for lease in leases:
             may_recur = lease.stuck or lease.message.get("redelivered")
             if has_bystanders and may_recur:
-                self._suspect(lease)  # so that the same tasks do not meet again
+                self._suspect(lease)  # so that killing it again does not affect other tasks
 
             if lease.cause == "timeout" and not lease.stuck:
                 error = TimeoutError(_describe_cause(lease))
@@ -558,7 +610,8 @@ class Dispatcher:
         self._pace.finish(lease, now())
 
         lease.isolate = True
-        lease.message["journal"] = {"more": True}  # the handler may have recorded steps
+        # The handler may have recorded durable steps, so the next run must fetch them from the servers.
+        lease.message["journal"] = {"more": True}
         lease.message["restarted"] = True
         self._blocked.append(lease)
         self._suspect(lease)  # in case it is snoozed and leased again
@@ -573,6 +626,11 @@ class Dispatcher:
     # Events of the sessions: see `Listener`
 
     def on_open(self) -> None:
+        """Announce the worker and, once, search its queues for tasks under `Settings.plain_names`.
+
+        The worker does not run such tasks, so it warns of them. The search makes requests, so it has its own
+        thread.
+        """
         self._executor.announce()
 
         names = self._settings.plain_names
@@ -587,6 +645,7 @@ class Dispatcher:
             self._search.start()
 
     def on_leases(self, session: Session, leases: list[Lease]) -> None:
+        """Queue new leases for the next `_dispatch`."""
         session.seen += len(leases)
         time = now()
         handler_time = self._pace.handler_time(time)
@@ -597,6 +656,10 @@ class Dispatcher:
             self._enqueue(lease, time)
 
     def on_lost_contact(self, lease: Lease) -> None:
+        """Give up a task that allows only one worker death, because the servers are unreachable.
+
+        If it has started, it must not run again, so `_send` reports any outcome but a completion as a crash.
+        """
         if self._running.get(lease.task_id) is lease:
             if not lease.finished:
                 lease.given_up = True
@@ -605,6 +668,7 @@ class Dispatcher:
             self._release(lease)
 
     def on_revoked(self, lease: Lease, cause: str) -> None:
+        """Stop the handler of a lease that the servers have ended, or keep it from starting."""
         if cause == "lease_lost":  # its token may now belong to another lease
             lease.given_up = False
         if self._running.get(lease.task_id) is lease:
@@ -613,10 +677,12 @@ class Dispatcher:
             self._release(lease)
 
     def on_cancelling(self, lease: Lease) -> None:
+        """Pass a graceful cancellation on to the handler, if it is running."""
         if self._running.get(lease.task_id) is lease:
             self._executor.cancel(lease)
 
     def on_refused(self, lease: Lease, outcome: Message, error: errors.RowlockError) -> None:
+        """Log an outcome that the servers refused, unless that is expected after a stop or a release."""
         if is_unacceptable(error):
             invalid = errors.InvalidError(f"the outcome was refused: {error}")
             self._executor.report(lease, invalid, serious=True)
@@ -627,24 +693,29 @@ class Dispatcher:
             log.warning("the outcome of %s was refused: %s", lease, error)
 
     def on_retired(self, session: Session) -> None:
+        """Replace the current session when it can lease no more tasks."""
         if session is self._sessions[-1] and not self._stopping:
             self._open_session()
 
     def on_drain(self) -> None:
+        """Begin a shutdown at an operator's request."""
         if not self._stopping:
             self.drained = True
             self._stopping = True
 
     def on_empty(self) -> None:
+        """Begin a shutdown because no task is left; see `Settings.until_empty`."""
         self._stopping = True
 
     def on_error(self, error: Exception) -> None:
+        """Begin a shutdown, after which `run` raises the first error."""
         if self._error is None:
             self._error = error
         self._stopping = True
 
 
 def _describe_cause(lease: Lease) -> str:
+    """Return why a handler was asked to stop, for an error message."""
     if lease.cause == "cancelled":
         return "the task was cancelled"
     if lease.cause == "lease_lost":

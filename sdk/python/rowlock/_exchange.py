@@ -1,4 +1,14 @@
-"""Sends outcomes and leases tasks: in one request, or in one request per outcome on servers without `:exchange`."""
+"""Sends a worker's outcomes to the servers, and leases more tasks.
+
+An outcome says how an attempt ended, and names its lease by the lease's token. `Exchange.send` normally
+delivers a batch of outcomes and asks for tasks in one request, `POST /v1/sessions/{id}:exchange`
+(docs/api/exchange.md). It hides two complications from its caller, the `Session`:
+
+- An older server lacks that route. The separate routes are used instead: one request for each outcome, such
+  as `:complete` or `:fail`, and then `:lease`. `:exchange` is tried again after `PROBE_INTERVAL`.
+- A server or proxy can reject a whole request as malformed or too large. The batch is then halved repeatedly,
+  so that one bad outcome does not lose the others.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +39,11 @@ class Reply:
     """The result of an exchange. Outcomes that it does not mention are durable."""
 
     tasks: list[Message] = field(default_factory=list)
+    """The newly leased tasks."""
     refused: dict[str, errors.RowlockError] = field(default_factory=dict)
-    """By token."""
+    """Why outcomes were not recorded, by lease token."""
     unreported: list[str] = field(default_factory=list)
-    """Tokens of crashes, which this server has no request for."""
+    """The tokens of `crashed` outcomes that were not sent, because only `:exchange` can report a crash."""
     drain: bool = False
     """An operator has asked the worker to drain."""
 
@@ -46,16 +57,22 @@ class Exchange:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._leasing = Lines("the request was cancelled")  # of the requests that only lease tasks
-        self._lines = Lines("the request was cancelled")  # of all others
+
+        # Each `Lines` is a group of requests that its `hang_up` cancels together.
+        self._leasing = Lines("the request was cancelled")  # the requests that only lease tasks
+        self._lines = Lines("the request was cancelled")  # all others
         self._threads = ThreadPool("rowlock-outcome")
 
         # Until this time, the separate routes are used. The session's threads share it without a
-        # lock, because a stale value costs only another probe.
+        # lock, because a stale value costs only another attempt at `:exchange`.
         self._probe_at = 0.0
 
     def call(self, path: str, body: Any, *, wait: float = 0.0, retry_for: float = math.inf, leases: bool = False) -> Any:
-        """POST a request that `close` cancels. `stop_leasing` cancels it too if `leases` is set."""
+        """POST a request that `close` cancels, and return the decoded response.
+
+        `wait` is how long the server may hold the request, and `retry_for` limits the retries, both in
+        seconds. `leases` marks a request that only leases tasks, which `stop_leasing` cancels too.
+        """
         lines = self._leasing if leases else self._lines
         with lines.use() as line:
             return self._client.call("POST", path, body, wait=wait, retry_for=retry_for, line=line)
@@ -71,7 +88,11 @@ class Exchange:
         self._threads.close()
 
     def send(self, session: str, outcomes: list[Message], max_tasks: int, wait: float) -> Reply:
-        """Deliver the outcomes, then lease up to `max_tasks`."""
+        """Deliver the outcomes, then lease up to `max_tasks` for the session with the given ID.
+
+        The server may wait up to `wait` seconds for a task. A refused outcome is listed in the reply, not
+        raised.
+        """
         if time.monotonic() >= self._probe_at:
             try:
                 return self._exchange(session, outcomes, max_tasks, wait)
@@ -82,6 +103,7 @@ class Exchange:
         return self._send_separately(session, outcomes, max_tasks, wait)
 
     def _exchange(self, session: str, outcomes: list[Message], max_tasks: int, wait: float) -> Reply:
+        """Do the work of `send` with one `:exchange` request, or several if it is rejected for its content."""
         body: Message = {"outcomes": outcomes}
         if max_tasks:
             body["max_tasks"] = max_tasks
@@ -122,7 +144,8 @@ class Exchange:
             response = self.call(f"/v1/sessions/{session}:lease", body, wait=wait, leases=True)
             reply.tasks = response["tasks"]
         except errors.ClosedError:
-            if not reportable:  # otherwise the caller still needs their results
+            # Leasing was cancelled. If outcomes were sent, the caller still needs their results.
+            if not reportable:
                 raise
         except errors.StateError as e:
             if e.reason != "session_draining":
@@ -152,18 +175,20 @@ class Exchange:
                 self.call(f"/v1/tasks/{outcome['task_id']}:{verb}", {"token": token, **body})
             except errors.RowlockError as e:
                 refused[token] = e
-            except Exception as e:  # another thread waits for the result
+            except Exception as e:  # `_deliver_in_parallel` waits for a result, so this must not raise
                 refused[token] = errors.RowlockError(repr(e))
         return refused
 
 
 def _is_missing_route(error: errors.RowlockError) -> bool:
+    """Report whether an error means that the server does not have the requested route."""
     if error.reason in ("no_such_path", "no_such_method"):
         return True
     return error.status in ("NOT_FOUND", "UNIMPLEMENTED")
 
 
 def _read_reply(response: Message) -> Reply:
+    """Convert the body of an `:exchange` response, in which empty fields may be missing."""
     refused = {}
     for refusal in response.get("refused") or ():
         token = str(refusal["token"])

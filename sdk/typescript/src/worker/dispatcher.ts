@@ -7,13 +7,30 @@ import { failed, type StopCause, Stopped } from "./outcome.js";
 import { Pace } from "./pace.js";
 import type { Session } from "./session.js";
 
+// This file decides when a worker's leased tasks start and stop. A `Session` asks `room` how many tasks to
+// lease, and the leases arrive in `accept`. The dispatcher has its owner run each handler, and passes the
+// outcome to `Session.finish`, which sends it to the servers.
+//
+// A lease is the right to run one attempt of a task. It is identified by a token, and `lease.given` is the
+// task as the server sent it. Until its handler returns, a lease is in one of these states:
+//
+// - Queued: it waits for one of the `concurrency` slots. The worker can prefetch more tasks than it has
+//   slots. `Pace` decides how many, and how long each may wait (its patience). A timed review finds those
+//   that have waited too long.
+// - Parked: an earlier attempt of its task is still running in this process.
+// - Running: it occupies a slot.
+// - Stuck: its handler has ignored its timeout. A promise cannot be killed, so the attempt is abandoned: it
+//   fails and gives up its slot while the handler continues.
+//
+// A task that will not start here is released, which requeues it without using up an attempt.
+
 /** The worker, as its dispatcher sees it. */
 export interface DispatcherOwner {
   /** Runs an attempt. It never rejects. */
   execute(lease: Lease): Promise<Settled>;
   /** A slot has become free. */
   freed(): void;
-  /** A handler has outlived its timeout, or such a handler has returned. */
+  /** A handler has become stuck or, if `isStuck` is false, a stuck handler has returned. */
   stuck(lease: Lease, isStuck: boolean): void;
   warn(message: string): void;
 }
@@ -87,6 +104,7 @@ export class Dispatcher {
 
   constructor(
     private readonly settings: Settings,
+    /** The states of the leases, shared with the thread that sends heartbeats. */
     private readonly board: LeaseBoard,
     private readonly owner: DispatcherOwner,
   ) {
@@ -99,7 +117,10 @@ export class Dispatcher {
     return this.#active.size > 0;
   }
 
-  /** Returns how many more tasks to lease. */
+  /**
+   * Returns how many more tasks to lease, which is 0 or less if there is no room. `isPoll` says that the
+   * request is a long poll, which waits at the server until a task is pending.
+   */
   room(session: Session, isPoll: boolean): number {
     if (this.#closed) return 0;
 
@@ -107,7 +128,8 @@ export class Dispatcher {
     const prefetch = session.isPipelined ? this.#pace.prefetch : 0;
     const capacity = concurrency + prefetch;
 
-    // A long poll cannot be lowered later, so with automatic prefetch it would get returned tasks straight back.
+    // The automatic prefetch can drop to 0 while a long poll waits. The poll would still ask for the old
+    // number, and lease the very tasks that were just released. So it asks only for the free slots.
     const isAutomatic = this.settings.prefetch === undefined;
     const wanted = isPoll && isAutomatic ? concurrency : capacity;
     const maxQueued = Math.min(wanted - this.running.size, this.remaining);
@@ -125,7 +147,8 @@ export class Dispatcher {
       if (lease.outcome) continue;
       lease.handlerTime = this.#pace.handlerTime(now);
 
-      // The server would accept the writes of an earlier attempt that still runs under this token.
+      // If the cluster has issued this token again while an earlier attempt still runs under it, the server
+      // would accept that attempt's writes. Releasing the new lease invalidates the token.
       const isTokenInUse = this.#active.get(lease.given.id) === lease.given.token;
       if (isTokenInUse) lease.isReissued = true;
 
@@ -238,7 +261,11 @@ export class Dispatcher {
     this.#queue.push(lease);
   }
 
-  /** Returns the prefetched tasks that have waited too long. Later tasks go with them if that keeps their order. */
+  /**
+   * Releases the prefetched tasks that have waited too long, so that other workers can run them. The tasks
+   * behind a released one would overtake it, so they are released too, provided that the servers can
+   * restore their places in the queue (`Lease.canUndo`).
+   */
   #returnOverdue(): void {
     const now = performance.now();
     this.#reviewAt = Number.POSITIVE_INFINITY;
@@ -277,9 +304,12 @@ export class Dispatcher {
     this.#active.set(given.id, given.token);
     this.remaining--;
 
-    // A crash counts against a task only if the server knows that it had started. Quick kinds skip
-    // that round trip on their first delivery: a task that crashes the process then comes back as
-    // redelivered. A task that allows one death must not come back.
+    // If this process crashes, the server counts a worker death only against the tasks that it knows have
+    // started. A handler therefore normally waits until the server has confirmed its start.
+    //
+    // Kinds whose last task was quick skip that round trip on a first delivery. If such a task crashes the
+    // process, it comes back marked as redelivered, and its start is confirmed then. A task that allows
+    // only one worker death must not run again, so it never skips the confirmation.
     const mayRepeat = !given.redelivered && given.max_worker_deaths !== 1;
     const skipsConfirmation = session.isPipelined && mayRepeat && this.#pace.isQuick(given.kind);
     if (skipsConfirmation) {
@@ -298,7 +328,10 @@ export class Dispatcher {
     return setTimeout(() => this.#timeOut(lease), left);
   }
 
-  /** Calls the handler, unless the lease was stopped while it waited for the confirmation. */
+  /**
+   * Calls the handler, unless the lease was stopped while it waited for the confirmation. `confirmed` says
+   * whether the start was reported to the server first; see `#start`.
+   */
   #run(lease: Lease, confirmed: boolean): void {
     if (lease.stopped === "timeout") {
       this.#returned(lease, timedOut(lease, "the handler had not started"));
@@ -314,9 +347,12 @@ export class Dispatcher {
     void attempt.then((outcome) => this.#returned(lease, outcome, confirmed));
   }
 
-  /** Handles the end of a handler. The outcome is dropped if the lease was abandoned, because it has one. */
+  /**
+   * Handles the end of a handler, and starts the next tasks. An abandoned lease already has an outcome, so
+   * `outcome` is dropped in that case. `confirmed` is as in `#run`.
+   */
   #returned(lease: Lease, outcome: Settled, confirmed = false): void {
-    // The handler may have blocked the event loop, and with it the timer.
+    // The handler may have blocked the event loop, and kept the review timer from firing.
     if (performance.now() >= this.#reviewAt) this.#returnOverdue();
 
     this.#active.delete(lease.given.id);
@@ -332,7 +368,8 @@ export class Dispatcher {
     const parked = this.#parked.get(lease.given.id);
     if (parked) this.stop(parked, "superseded");
 
-    // If the outcome is sent before the next task starts, a crash neither loses it nor counts against its task.
+    // The next handler might crash the process, which would lose this outcome and count against this task.
+    // So yield to let the outcome be sent first, unless the task was quick and its start unconfirmed.
     const sendFirst = confirmed || !this.#pace.isQuick(lease.given.kind);
     if (sendFirst && this.#queue.length > 0) {
       setImmediate(() => this.#dispatch());
@@ -341,7 +378,11 @@ export class Dispatcher {
     }
   }
 
-  /** Releases the prefetched tasks of a key that is now held. The servers do not revoke their leases. */
+  /**
+   * Releases the prefetched tasks of a queue and fair key, which a handler has just put on hold. A hold
+   * pauses the tasks with that key, but the servers do not revoke the leases that they have already
+   * granted.
+   */
   #releaseKey({ queue, fair_key = "" }: Lease["given"]): void {
     const queued = this.#queue.splice(0);
     for (const lease of queued) {
@@ -373,6 +414,7 @@ export class Dispatcher {
   }
 }
 
+/** Returns the failure of an attempt that timed out. `detail` says how far its handler got. */
 function timedOut(lease: Lease, detail: string): Settled {
   return {
     ...failed(new Stopped("timeout")),

@@ -7,43 +7,68 @@ import type { Caller } from "../link.js";
 import type { Suspension } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
-/** The outcome of an attempt in the API's form. */
+// This file makes the requests with which a worker reports on its tasks and leases more. Normally one
+// request, `POST /v1/sessions/{id}:exchange` (docs/api/exchange.md), lists the attempts that have started,
+// delivers the outcomes of those that have ended, and asks for tasks.
+//
+// `Exchange.send` retries failures, and hides two complications from its caller, the `Session`:
+//
+// - A request that is too large is halved until its parts are accepted.
+// - An older server lacks the route, and one malformed outcome can invalidate a whole request. In both
+//   cases, the separate routes are used for `FALLBACK_TIME`: one request for each outcome, such as
+//   `:complete` or `:fail`, `:lease` for the tasks, and a heartbeat for the starts.
+
+/** How an attempt ended, in the form of the API's `Outcome` message. */
 export interface ApiOutcome {
   task_id: string;
+  /** Identifies the lease under which the attempt ran. */
   token: string;
 
   // Exactly one of these is set.
+  /** The handler's result, in base64. */
   completed?: string;
   failed?: { message: string; permanent: boolean; retry_after_seconds: number };
+  /** Postpones the task without counting the attempt. */
   snoozed_seconds?: number;
+  /** Requeues the task at once without counting the attempt. */
   released?: boolean;
+  /** Counts as a death of the worker instead of a failure. The value describes it. */
   crashed?: string;
+  /** The durable steps that the task waits for. */
   suspended?: Suspension;
 
   // These add details.
+  /** With `released`: the handler was never called, so the task regains its place in the queue. */
   unstarted?: boolean | undefined;
+  /** With `snoozed_seconds`: also pauses the queue's other tasks with the same fair key. */
   hold_key?: { reason: string };
+  /** The attempt has started a durable step. */
   used_steps?: boolean;
+  /** The recorded steps that this run of the handler did not reach. */
   missed_steps?: string[];
 }
 
+/** What a session reports and asks for in one call of `Exchange.send`. */
 export interface ExchangeRequest {
   /** The tokens of the leases to report as started. */
   started?: string[];
   outcomes?: ApiOutcome[];
+  /** The most tasks to lease. The default is none. */
   maxTasks?: number;
   /** Makes the request a long poll, which this signal ends. */
   poll?: AbortSignal;
 }
 
+/** The result of `Exchange.send`, whichever routes it used. */
 export interface ExchangeResponse {
   tasks: LeasedTask[];
-  /** By token. All other outcomes of the request are recorded. */
+  /** Why outcomes were refused, by lease token. All other outcomes of the request are recorded. */
   refused: Map<string, RowlockError>;
   /** An operator has asked the worker to drain. */
   drain: boolean;
 }
 
+/** The body of a response from `:exchange` or `:lease`. Empty fields may be missing. */
 interface ApiResponse {
   tasks?: LeasedTask[];
   refused?: { token: string; status: ApiError }[];
@@ -77,7 +102,9 @@ export class Exchange {
 
   constructor(
     private readonly link: Caller,
+    /** The ID of the worker's session on the servers. */
     private readonly session: string,
+    /** Cancels all requests except long polls, which bring their own signal. */
     private readonly signal: AbortSignal,
     /** Reports starts through a heartbeat. */
     private readonly confirm: () => Promise<void>,
@@ -101,12 +128,17 @@ export class Exchange {
     }
   }
 
+  /** Logs a failure unless it repeats the previous one, so that retries do not flood the log. */
   #warnOnce(message: string): void {
     if (message === this.#lastWarning) return;
     this.link.logger.warn(`rowlock: a worker request failed, retrying: ${message}`);
     this.#lastWarning = message;
   }
 
+  /**
+   * Tries `:exchange`, and splits the request or uses the separate routes if it is rejected. Other errors
+   * are thrown, and `send` decides whether to retry.
+   */
   async #attempt(
     request: ExchangeRequest,
     requestId: string | undefined,
@@ -197,6 +229,10 @@ export class Exchange {
     }
   }
 
+  /**
+   * Posts a request that the server may hold for `waitSeconds`. `once` tells the link that the request is
+   * safe to resend, which it does without a time limit.
+   */
   #post<T>(path: string, body: object, signal: AbortSignal, waitSeconds = 0): Promise<T> {
     return this.link.call<T>({
       method: "POST",
@@ -210,6 +246,7 @@ export class Exchange {
   }
 }
 
+/** Fills in the missing fields of a response, and converts its refusals to errors. */
 function readResponse(response: ApiResponse): ExchangeResponse {
   const refused = new Map<string, RowlockError>();
   for (const { token, status } of response.refused ?? []) {
@@ -222,10 +259,12 @@ function readResponse(response: ApiResponse): ExchangeResponse {
   };
 }
 
+/** Reports whether an error rejects the outcome itself, so that resending it cannot help. */
 function refusesOutcome(e: unknown): e is RowlockError {
   return RowlockError.is(e, "invalid") || RowlockError.is(e, "state") || RowlockError.is(e, "not_found");
 }
 
+/** Reports whether an error means that the session can make no further requests. */
 function endsSession(e: RowlockError): boolean {
   return e.code === "denied" || e.code === "closed" || e.reason === "unknown_session";
 }
