@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -13,106 +12,33 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// The producer collects the tasks of concurrent calls into batches. This file sends one batch, and
-// retries until each task has a receipt.
+// The producer (producer.go) collects the tasks of concurrent Enqueue calls into batches
+// (producer_batch.go). This file sends one batch, and retries until each task has a Receipt. It
+// has three layers, which all run on one of the producer's sender goroutines:
 //
-// A request must be applied at most once, however often it is sent. It therefore carries either a
-// request ID, or the ID of a producer session and a sequence number in that session. If the
-// servers have forgotten the session of a request that may have been applied, its callers get
-// ErrUnknownOutcome.
-
-// The limits of one request.
-const (
-	// maxBatchTasks and maxBatchBytes are a fifth of the 10,000 tasks and a quarter of the 4
-	// MiB that the servers accept. Smaller requests let several be in flight at the same time.
-	maxBatchTasks = 2_000
-	maxBatchBytes = 1 << 20
-
-	// A batch that is about an eighth full is sent even while others are in flight. A smaller one
-	// usually waits and grows, because small requests only delay each other (ADR 6).
-	largeBatchTasks = 256
-	largeBatchBytes = 128 << 10
-
-	// maxTaskBytes is the size limit of one task: a request of 4 MiB, less room for its other
-	// fields.
-	maxTaskBytes = 4<<20 - 64<<10
-)
-
-// batch holds the tasks of one request, from one call or from several concurrent calls. A
-// caller that stops waiting withdraws its task by setting it to nil, which keeps the other
-// indexes valid.
+//   - deliver halves a request that was rejected because of some of its tasks.
+//   - deliverWhole retries one request, and keeps the state of its retries in a delivery.
+//   - delivery.attempt sends the request once.
 //
-// Invariant: tasks does not change while inFlight is set, and tried implies inFlight. A task
-// that a server may have seen is therefore never withdrawn.
-type batch struct {
-	name  string    // the caller's request ID, if any; the batch then belongs to that call alone
-	began time.Time // when the first task was added
+// A response can be lost after its request was applied, so the servers must recognize a retry. A
+// request therefore carries either a request ID, or the ID of a producer session (session.go) and
+// a sequence number in that session. If the servers have forgotten the session of a request that
+// may have been applied, a retry could enqueue its tasks twice. Its callers get ErrUnknownOutcome
+// instead.
+//
+// A caller whose context is done can withdraw its task from the batch, as long as no request can
+// have reached a server. The tasks are therefore put into the request as late as possible.
 
-	// Guarded by producer.mu.
-	tasks    []encoded
-	calls    []int     // the index of the first task of each call but the first
-	bytes    int       // the total size of the tasks that were added
-	inFlight bool      // a request with its tasks may have been sent
-	tried    bool      // a request may have reached a server
-	until    time.Time // when the sender gives up; zero before the first failure
-
-	// Written by the sender before it closes done.
-	done     chan struct{}
-	receipts []Receipt // one for each task, in order
-}
-
-func newBatch(name string) *batch {
-	return &batch{name: name, began: time.Now(), done: make(chan struct{})}
-}
-
-// hasSpace reports whether a task of the given size can join the batch. A task above
-// maxBatchBytes gets a batch of its own.
-func (b *batch) hasSpace(size int) bool {
-	return b.name == "" && len(b.tasks) < maxBatchTasks && b.bytes+size <= maxBatchBytes
-}
-
-// large reports whether the batch is sent even while others are in flight.
-func (b *batch) large() bool {
-	return b.name != "" || len(b.tasks) >= largeBatchTasks || b.bytes >= largeBatchBytes
-}
-
-// add appends a task and returns its index.
-func (b *batch) add(t encoded, size int) int {
-	b.tasks = append(b.tasks, t)
-	b.bytes += size
-	return len(b.tasks) - 1
-}
-
-// middleCall returns the index at which tasks[from:to] can be halved without dividing a call.
-// It reports false if they are from one call.
-func (b *batch) middleCall(from, to int) (int, bool) {
-	first, _ := slices.BinarySearch(b.calls, from+1)
-	end, _ := slices.BinarySearch(b.calls, to)
-	if first == end {
-		return 0, false
-	}
-	return b.calls[(first+end)/2], true
-}
-
-// waiting returns the tasks whose callers still wait.
-func waiting(tasks []encoded) []encoded {
-	gone := func(t encoded) bool { return t == nil }
-	if !slices.ContainsFunc(tasks, gone) {
-		return tasks
-	}
-	return slices.DeleteFunc(slices.Clone(tasks), gone)
-}
-
-// deliver sends b.tasks[from:to], with retries, and fills in their receipts. name is the
-// request's ID, if it has one.
+// deliver sends b.tasks[from:to], with retries, and fills in their receipts. id is the request
+// ID, which is empty unless the caller has set one with WithRequestID.
 //
 // If the request is rejected as a whole because of some of its tasks, deliver sends its halves
 // separately, so that one caller's mistake does not fail the others.
-func (p *producer) deliver(b *batch, name string, from, to int) {
+func (p *producer) deliver(b *batch, id string, from, to int) {
 	tasks := b.tasks[from:to]
 	receipts := b.receipts[from:to]
 
-	results, err := p.deliverWhole(b, name, tasks)
+	results, err := p.deliverWhole(b, id, tasks)
 	if err == nil {
 		for i, t := range tasks {
 			if t != nil { // a withdrawn task has no result
@@ -125,11 +51,13 @@ func (p *producer) deliver(b *batch, name string, from, to int) {
 
 	middle, ok := b.splitPoint(from, to, err)
 	if !ok {
-		fill(receipts, inOptions(err))
+		fill(receipts, inOptions(err)) // the message names Go options instead of API fields
 		return
 	}
-	p.deliver(b, derivedID(name, "<"), from, middle)
-	p.deliver(b, derivedID(name, ">"), middle, to)
+
+	// Each half needs its own ID. The IDs are not random, so that a repeated call uses the same.
+	p.deliver(b, derivedID(id, "<"), from, middle)
+	p.deliver(b, derivedID(id, ">"), middle, to)
 }
 
 // splitPoint returns the index at which to halve tasks[from:to] after their request has failed
@@ -143,8 +71,8 @@ func (b *batch) splitPoint(from, to int, err error) (middle int, ok bool) {
 		// The request is too large for a proxy, or contains a malformed task.
 		return (from + to) / 2, to-from > 1
 	case b.tried && fromError(err).Reason == reasonDenied:
-		// The token is valid and may open a session, so a task was denied. That fails the
-		// task's whole call, but no other.
+		// The enqueue request was denied, rather than the opening of a session, so the cause
+		// may be a single task. That must fail the task's whole call, but no other call.
 		return b.middleCall(from, to)
 	}
 	return 0, false
@@ -168,20 +96,20 @@ func receiptOf(r *rowlockv1.EnqueueResult) Receipt {
 // deliverWhole sends tasks in one request, with retries. It returns a result for each task
 // whose caller still waits.
 func (p *producer) deliverWhole(
-	b *batch, name string, tasks []encoded,
+	b *batch, id string, tasks []encoded,
 ) ([]*rowlockv1.EnqueueResult, error) {
-	if name == "" && p.config.OneShot {
-		name = rand.Text() // a request ID makes retries safe without a session
+	if id == "" && p.config.OneShot {
+		id = rand.Text() // a request ID makes retries safe without a session
 	}
 	d := delivery{
 		producer: p,
 		batch:    b,
 		tasks:    tasks,
-		request:  &rowlockv1.EnqueueRequest{RequestId: name},
+		request:  &rowlockv1.EnqueueRequest{RequestId: id},
 		retry:    retrier{bound: p.config.RetryFor},
-		outcome:  outcomeTracker{named: true},
+		outcome:  outcomeTracker{named: true}, // it has an ID or a sequence number
 	}
-	defer d.end()
+	defer d.releaseSequence()
 
 	for {
 		resp, failure := d.attempt()
@@ -209,25 +137,27 @@ type delivery struct {
 	producer *producer
 	batch    *batch
 	tasks    []encoded // all or some of the batch's tasks
-	sent     []encoded // the tasks in the request
-	size     int       // the total size of sent, in bytes
-	request  *rowlockv1.EnqueueRequest
-	session  *session // nil if the request has an ID, or no session yet
-	sessions int      // the number of sessions that the servers have forgotten
-	retry    retrier
-	outcome  outcomeTracker
+
+	request *rowlockv1.EnqueueRequest // reused by every attempt
+	sent    []encoded                 // the tasks in the request: those that were not withdrawn
+	size    int                       // the total size of sent, in bytes
+	session *session                  // nil if the request has an ID, or no session yet
+
+	retry        retrier        // the backoff and the deadline of the retries
+	outcome      outcomeTracker // whether any attempt may have been applied
+	sessionsLost int            // the number of sessions that the servers have forgotten
 }
 
-// maxForgotten is how often one request opens a new session after the servers have forgotten
+// maxSessionsLost is how often one request opens a new session after the servers have forgotten
 // the previous one. These retries have no backoff, so they need a bound of their own.
-const maxForgotten = 5
+const maxSessionsLost = 5
 
 // attempt sends the request once. The first attempt assigns its sequence, which retries keep.
 func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	begin := time.Now()
 	timeout, failure := d.producer.limit(d.batch, begin)
 	if failure != nil {
-		return nil, failure
+		return nil, failure // Config.RetryFor ran out while the batch was queued
 	}
 	deadline := begin.Add(timeout)
 
@@ -237,6 +167,7 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 		return nil, failure
 	}
 	if d.session != nil {
+		// The servers keep responses for retries. Tell them which are no longer needed.
 		d.request.AckedBelow = d.session.ackedBelow()
 	}
 	hasTasks := d.freezeTasks()
@@ -250,8 +181,9 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	return resp, failure
 }
 
-// send sends the request on the enqueue connection, or with gRPC if that connection is
-// unavailable or fails.
+// send sends the request on the enqueue connection, a cheaper transport for small requests
+// (enqueue_conns.go). It falls back to gRPC if that connection is unavailable or fails. maybeSent
+// is false only if the request cannot have reached the server.
 func (d *delivery) send(
 	server *endpoint, deadline time.Time,
 ) (resp *rowlockv1.EnqueueResponse, maybeSent bool, failure *Error) {
@@ -261,18 +193,20 @@ func (d *delivery) send(
 		resp, failure = conn.roundTrip(d.request, deadline)
 		d.producer.conns.put(conn, failure)
 	}
-	if failure != errConnEnded && failure != errConnBroken {
+	connFailed := failure == errConnEnded || failure == errConnBroken
+	if !connFailed {
 		return resp, true, failure
 	}
 
-	// The request is idempotent, and gRPC shows whether more than that connection is at fault.
+	// The server may be healthy even though that connection failed, so use gRPC without a backoff.
+	// A broken connection may have delivered the request, but the server recognizes the duplicate.
 	sentOnConn := failure == errConnBroken
 	d.outcome.record(server, sentOnConn, failure)
 	resp, sentUnary, failure := d.sendUnary(server, deadline)
 	return resp, sentOnConn || sentUnary, failure
 }
 
-// sendUnary sends the request with gRPC.
+// sendUnary sends the request with gRPC. Its results are those of send.
 func (d *delivery) sendUnary(
 	server *endpoint, deadline time.Time,
 ) (resp *rowlockv1.EnqueueResponse, maybeSent bool, failure *Error) {
@@ -283,18 +217,18 @@ func (d *delivery) sendUnary(
 	resp = &rowlockv1.EnqueueResponse{}
 	maybeSent, failure = d.producer.pool.once(ctx, server, method, d.request, resp)
 	if failure == nil {
-		d.producer.conns.consider(server, d.size)
+		d.producer.conns.recordUnary(server, d.size)
 	}
 	return resp, maybeSent, failure
 }
 
-// prepare opens a session if the request needs one, and waits for the connection. Until then,
-// callers can still withdraw their tasks.
+// prepare opens a session if the request needs one, waits for the gRPC connection, and returns the
+// server to send to. It runs before freezeTasks, so that callers can withdraw during these waits.
 func (d *delivery) prepare(deadline time.Time) (*endpoint, *Error) {
 	producer := d.producer
 	needsSession := d.request.GetRequestId() == "" && d.session == nil
 	if needsSession {
-		d.join(producer.sessions.peek())
+		d.assignSequence(producer.sessions.peek())
 		needsSession = d.session == nil
 	}
 
@@ -311,15 +245,15 @@ func (d *delivery) prepare(deadline time.Time) (*endpoint, *Error) {
 		if failure != nil {
 			return nil, failure
 		}
-		d.join(session)
+		d.assignSequence(session)
 	}
 	server = producer.pool.current.Load() // it may have changed in the meantime
 	server.connect(ctx)
 	return server, nil
 }
 
-// join assigns the request a sequence of the session, unless that is nil.
-func (d *delivery) join(s *session) {
+// assignSequence gives the request the next sequence number of s. It does nothing if s is nil.
+func (d *delivery) assignSequence(s *session) {
 	if s == nil {
 		return
 	}
@@ -336,19 +270,21 @@ func (d *delivery) freezeTasks() bool {
 	}
 
 	d.producer.mu.Lock()
-	d.sent = waiting(d.tasks)
+	d.sent = withoutWithdrawn(d.tasks)
 	if len(d.sent) > 0 {
 		d.batch.inFlight = true
 	}
 	d.producer.mu.Unlock()
 
+	// The tasks are already encoded. put decodes them only if a gRPC interceptor may read them.
 	mayBeIntercepted := len(d.producer.config.DialOptions) > 0
 	d.size = put(d.request, d.sent, mayBeIntercepted)
 	return len(d.sent) > 0
 }
 
-// recordAttempt records the result of an attempt. If no request can have been sent, callers may
-// withdraw their tasks again.
+// recordAttempt updates the producer and the batch after an attempt that started at begin. failure
+// is nil if it succeeded. If neither this attempt (maybeSent) nor an earlier one can have reached
+// a server, callers may withdraw their tasks again.
 func (d *delivery) recordAttempt(begin time.Time, maybeSent bool, failure *Error) {
 	producer := d.producer
 	producer.mu.Lock()
@@ -375,19 +311,22 @@ func (d *delivery) recordAttempt(begin time.Time, maybeSent bool, failure *Error
 // shouldRetry decides whether to retry after an error, and waits for the backoff. If it does
 // not retry, it returns the error for the callers.
 func (d *delivery) shouldRetry(failure *Error) (again bool, err error) {
+	// The servers may no longer know the session, for example after the restore of a backup.
 	endedByRestore := failure.Reason == reasonRestored && d.session != nil
 	if failure.Reason == reasonUnknownProducer || endedByRestore {
 		d.producer.sessions.forget(d.session)
-		if d.outcome.tried || d.session == nil || d.sessions >= maxForgotten {
+		canReopen := d.session != nil && d.sessionsLost < maxSessionsLost
+		if d.outcome.tried || !canReopen {
 			return false, unknown(failure)
 		}
 		// The request was never applied, so it can be retried under a new session.
-		d.end()
+		d.releaseSequence()
 		d.session = nil
-		d.sessions++
+		d.sessionsLost++
 		return true, nil
 	}
 	if failure.Reason == reasonSequenceForgotten {
+		// The servers know the session, but no longer have the response to this request.
 		return false, unknown(failure)
 	}
 
@@ -405,8 +344,9 @@ func (d *delivery) shouldRetry(failure *Error) (again bool, err error) {
 	return false, d.outcome.wrap(err)
 }
 
-// end releases the sequence.
-func (d *delivery) end() {
+// releaseSequence records that the request will not be retried in its session. Later requests
+// then let the servers discard its response.
+func (d *delivery) releaseSequence() {
 	if d.session != nil {
 		d.session.end(d.request.Sequence)
 	}

@@ -1,60 +1,30 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
-
-	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// DefaultQueue is the queue for tasks that do not specify one.
-const DefaultQueue = "default"
-
-// Args are a task's arguments: a struct that marshals to JSON. Its kind selects the worker's
-// handler.
-type Args interface {
-	Kind() string
-}
-
-// WithOptions is implemented by Args that have default options. Options passed to a call
-// override them. A call that sets the run time, with [Delay], [RunAt] or [Debounce], overrides
-// a default Delay and a default RunAt.
-type WithOptions interface {
-	EnqueueOptions() []Option
-}
-
-// Raw returns Args whose payload is sent unchanged. It copies payload, so the caller can reuse
-// the buffer.
-func Raw(kind string, payload []byte) Args { return raw{kind, bytes.Clone(payload)} }
-
-// raw is the Args that Raw returns.
-type raw struct {
-	kind    string
-	payload []byte
-}
-
-func (r raw) Kind() string { return r.kind }
-
-// marshal returns the payload of args.
-func marshal(args Args) ([]byte, error) {
-	if r, ok := args.(raw); ok {
-		return r.payload, nil
-	}
-	payload, err := json.Marshal(args)
-	if err != nil {
-		return nil, fmt.Errorf("%w: arguments of kind %q: %w", ErrInvalid, args.Kind(), err)
-	}
-	return payload, nil
-}
+// This file is the part of enqueueing that runs on the caller's goroutine. After any middleware, a
+// call takes three steps:
+//
+//  1. It builds and encodes its tasks (args.go, encode.go). An error at this step affects no other
+//     caller.
+//  2. It passes them to the client's producer (producer.go), which collects the tasks of concurrent
+//     calls into batches of one request each. For each task, the producer returns a place: the
+//     batch, and the task's index in it.
+//  3. It waits until one of the producer's goroutines has delivered the batch (delivery.go), and
+//     reads the Receipt at each place.
+//
+// A call with a request ID (see WithRequestID) shares no batch with other calls. The servers
+// deduplicate whole requests, so repeating the call must produce the same requests.
 
 // NewTask is a task to enqueue, for EnqueueMany.
 type NewTask struct {
-	Args    Args
+	// Args are the task's kind and payload.
+	Args Args
+	// Options apply to this task only, and override the defaults of Args.
 	Options []Option
 }
 
@@ -64,7 +34,8 @@ type NewTask struct {
 // the error matches the context's error, and also ErrUnavailable if no server was reachable. If
 // ctx is done while the request is in flight, the error also matches ErrUnknownOutcome.
 func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Receipt, error) {
-	// Middleware and request IDs work on lists of tasks. Other calls need not allocate one.
+	// Middleware and request IDs work on lists of tasks, so such calls take the path of
+	// EnqueueMany. The rest of this function is a fast path that allocates no list.
 	if len(c.config.Middleware) > 0 || givenID(ctx) != "" {
 		return c.enqueueOne(ctx, NewTask{Args: args, Options: options})
 	}
@@ -76,7 +47,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
-	at, err := c.producer.one(task)
+	at, err := c.producer.addSingle(task)
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
@@ -91,9 +62,9 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 // draining queue has refused.
 func (c *Client) EnqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 	if len(c.config.Middleware) > 0 {
-		tasks = cloneTasks(tasks)
+		tasks = cloneTasks(tasks) // middleware may modify them
 	}
-	return c.enqueue(ctx, tasks)
+	return c.enqueue(ctx, tasks) // the middleware, which calls enqueueMany
 }
 
 // enqueueMany implements EnqueueMany, inside the middleware.
@@ -109,6 +80,9 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) (receipts []R
 		return c.enqueueEncoded(ctx, list)
 	}
 
+	// If a different call has used this request ID, the servers would replay that call's response.
+	// callNamed detects this by comparing the digests of their tasks. A call uses up the ID only if
+	// at least one of its tasks is accepted.
 	err = c.pool.callNamed(ctx, digest, func() (anyAccepted bool, err error) {
 		receipts, err = c.enqueueEncoded(ctx, list)
 		anyAccepted = slices.ContainsFunc(receipts, func(r Receipt) bool { return r.Err == nil })
@@ -117,7 +91,8 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) (receipts []R
 	return receipts, err
 }
 
-// enqueueEncoded sends tasks and waits for their receipts.
+// enqueueEncoded sends tasks and waits for their receipts, which it returns in the same order. The
+// error is a PartialError if any receipt has an error.
 func (c *Client) enqueueEncoded(ctx context.Context, tasks []encoded) (_ []Receipt, err error) {
 	places := make([]place, 0, len(tasks))
 	placed := func(at place) { places = append(places, at) }
@@ -141,8 +116,9 @@ func (c *Client) enqueueEncoded(ctx context.Context, tasks []encoded) (_ []Recei
 	return receipts, partial.orNil()
 }
 
-// one adds a single task to the open batch.
-func (p *producer) one(t encoded) (place, error) {
+// addSingle adds the only task of a call to a batch, and returns its place. It returns ErrClosed
+// if the client is closed.
+func (p *producer) addSingle(t encoded) (place, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -150,14 +126,17 @@ func (p *producer) one(t encoded) (place, error) {
 		return place{}, ErrClosed
 	}
 	p.start()
-	return p.addOne(t, true), nil
+	return p.addOne(t, true /* startsCall */), nil
 }
 
-// await waits for a task's receipt. If ctx is done first, it withdraws the task if that is
-// still possible.
+// await waits for a task's receipt. If ctx is done first, it tries to withdraw the task from its
+// batch, so that the caller knows that the task was not enqueued. If it is too late for that, the
+// receipt's error matches ErrUnknownOutcome.
 func (p *producer) await(ctx context.Context, at place) Receipt {
+	// A call with many tasks usually finds the batch done. Checking one channel is cheaper than
+	// selecting on two.
 	select {
-	case <-at.batch.done: // cheaper than waiting on two channels
+	case <-at.batch.done:
 		return at.receipt()
 	default:
 	}
@@ -171,6 +150,7 @@ func (p *producer) await(ctx context.Context, at place) Receipt {
 	outage, withdrawn := p.abandon(at)
 	if withdrawn {
 		if outage != nil {
+			// Requests are failing, which explains why the task was still waiting.
 			return Receipt{Err: fmt.Errorf("%w (last error: %w)", ctx.Err(), outage)}
 		}
 		return Receipt{Err: ctx.Err()}
@@ -187,67 +167,3 @@ func (p *producer) await(ctx context.Context, at place) Receipt {
 
 // receipt returns the task's receipt. Its batch must be done.
 func (at place) receipt() Receipt { return at.batch.receipts[at.index] }
-
-// build converts arguments and options to the API's task.
-func build(args Args, options []Option) (*rowlockv1.NewTask, error) {
-	t := &rowlockv1.NewTask{}
-	if err := buildInto(t, args, options); err != nil {
-		return nil, err
-	}
-	if n := proto.Size(t); n > maxTaskBytes {
-		return nil, tooLarge(n)
-	}
-	return t, nil
-}
-
-// buildInto is like build, but fills in the empty task t and does not check its size.
-func buildInto(t *rowlockv1.NewTask, args Args, options []Option) error {
-	return buildIn(DefaultQueue, t, args, options)
-}
-
-// buildIn is buildInto with another default queue.
-func buildIn(queue string, t *rowlockv1.NewTask, args Args, options []Option) error {
-	payload, err := marshal(args)
-	if err != nil {
-		return err
-	}
-	t.Queue = queue
-	t.Kind = args.Kind()
-	t.Payload = payload
-
-	// The defaults come first, so that the call's options override them.
-	if defaults, ok := args.(WithOptions); ok {
-		for _, option := range defaults.EnqueueOptions() {
-			option(t)
-		}
-		dropReplacedRunTime(t, options)
-	}
-	for _, option := range options {
-		option(t)
-	}
-	return nil
-}
-
-// dropReplacedRunTime removes a default delay from t if the options set a time, and a default
-// time if they set a delay. An option is only a function, so it is tried on a copy.
-func dropReplacedRunTime(t *rowlockv1.NewTask, options []Option) {
-	hasDefault := t.DelaySeconds != 0 || t.RunAt != nil
-	if len(options) == 0 || !hasDefault {
-		return
-	}
-
-	const unset = -1 // Delay(0) also sets a delay
-	given := proto.CloneOf(t)
-	given.DelaySeconds = unset
-	given.RunAt = nil
-	for _, option := range options {
-		option(given)
-	}
-
-	if given.RunAt != nil {
-		t.DelaySeconds = 0
-	}
-	if given.DelaySeconds != unset {
-		t.RunAt = nil
-	}
-}
