@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -15,21 +14,27 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file is the worker's side of the Work stream, the bidirectional gRPC stream on which it
+// receives tasks and reports their outcomes.
+//
+// Tasks are leased to a session: the worker's registration with the servers, which lasts until its
+// heartbeats stop for a TTL. A session outlives its streams, so handlers keep running while the
+// worker reconnects. Each stream has three phases:
+//
+//  1. Handshake (hello). The worker sends a Hello, with its session and leases if it has any. The
+//     server responds with a Welcome, which resumes that session or opens a fresh one.
+//  2. Exchange (serve). One goroutine applies the server's messages to the lease table
+//     (handleResponse). A second sends outcomes and heartbeats (send). A third cancels the stream
+//     if heartbeats get no response (watch, in session_deadline.go).
+//  3. End. A worker that shuts down sends a goodbye message, which closes the session. If the
+//     stream fails instead, run opens another after a pause (link_backoff.go).
+
 const (
 	// helloTime is how long a reachable server has to respond to a Hello. The limit doubles
 	// after each timeout, up to 40 seconds. Otherwise all workers of a busy server would keep
 	// restarting their handshakes.
 	helloTime         = 5 * time.Second
 	maxHelloDoublings = 3
-
-	// The pause between connection attempts doubles from firstReconnect. A cluster elects a new
-	// leader within seconds, and a long pause would prolong the outage. Pauses are therefore
-	// capped at soonReconnect for the first soonAttempts attempts, and at maxReconnect
-	// afterwards. With jitter, the first phase lasts about 45 × 250 ms × 3/4, or eight seconds.
-	firstReconnect = 20 * time.Millisecond
-	soonReconnect  = 250 * time.Millisecond
-	soonAttempts   = 45
-	maxReconnect   = 2 * time.Second
 
 	// reasonMoved is the reason in the error with which the client ends a stream in order to
 	// connect to the leader.
@@ -42,13 +47,17 @@ const (
 type link struct {
 	config   Config
 	service  rowlockv1.WorkerServiceClient
-	info     *rowlockv1.WorkerInfo
-	table    *leaseTable
-	deadline *sessionDeadline
-	wake     <-chan struct{}      // signalled when there is something to send
-	welcome  func(session uint64) // called after each Welcome message
-	leave    <-chan struct{}      // closed when the link should say goodbye
-	drain    func()               // called, possibly repeatedly, when an operator drains the worker
+	info     *rowlockv1.WorkerInfo // describes the worker in each Hello
+	table    *leaseTable           // the worker's leases; shared with the handler goroutines
+	deadline *sessionDeadline      // when heartbeats are due, and when the session expires
+
+	// Signals from the Worker.
+	wake  <-chan struct{} // signalled when there is something to send
+	leave <-chan struct{} // closed to request the goodbye message
+
+	// Callbacks to the Worker, on the goroutine that calls run.
+	onWelcome func(session uint64) // called after each Welcome message
+	onDrain   func()               // called when an operator drains the worker; may repeat
 
 	// Owned by the goroutine that calls run.
 	session       uint64 // 0 until the first Welcome
@@ -59,7 +68,7 @@ type link struct {
 // client try the next address.
 var errNoResponse = fmt.Errorf("%w: no response to a heartbeat", client.ErrUnavailable)
 
-// run connects and reconnects until ctx is done or the worker has said goodbye. It returns an
+// run connects and reconnects until ctx is done or the worker is leaving. It returns an
 // error if the client is closed, or if the servers reject the worker before its first session.
 func (k *link) run(ctx context.Context) error {
 	for attempt := 0; ; attempt++ {
@@ -67,7 +76,7 @@ func (k *link) run(ctx context.Context) error {
 		if ctx.Err() != nil || k.leaving() {
 			return nil //nolint:nilerr // the stream was ended deliberately
 		}
-		rejected := k.session == 0 && isFinal(err)
+		rejected := k.session == 0 && isPermanentRejection(err)
 		if rejected || errors.Is(err, client.ErrClosed) {
 			return fmt.Errorf("worker: %w", err)
 		}
@@ -97,18 +106,7 @@ func (k *link) run(ctx context.Context) error {
 	}
 }
 
-// shouldLogAttempt reports whether a failed connection attempt is logged. The worker retries
-// several times a second to keep failovers short, so it logs the first attempts, then every
-// power of two, and finally every 64th.
-func shouldLogAttempt(attempt int) bool {
-	const seldom = 64
-	if attempt >= seldom {
-		return attempt%seldom == 0
-	}
-	return attempt&(attempt-1) == 0 // zero or a power of two
-}
-
-// leaving reports whether the link has been told to say goodbye.
+// leaving reports whether the Worker has asked the link to close the session.
 func (k *link) leaving() bool {
 	select {
 	case <-k.leave:
@@ -118,31 +116,9 @@ func (k *link) leaving() bool {
 	}
 }
 
-// isFinal reports whether err means that the servers will never accept this worker.
-func isFinal(err error) bool {
+// isPermanentRejection reports whether err means that the servers will never accept this worker.
+func isPermanentRejection(err error) bool {
 	return errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrDenied)
-}
-
-// reconnectPause returns an exponential backoff. Its upper half is random, so that workers that
-// were disconnected together do not reconnect together.
-func reconnectPause(attempt int) time.Duration {
-	limit := soonReconnect
-	if attempt >= soonAttempts {
-		limit = maxReconnect
-	}
-	doublings := min(attempt, 20) // far beyond either limit, but without overflow
-	pause := min(firstReconnect<<doublings, limit)
-	return pause/2 + rand.N(pause/2+1)
-}
-
-// requestedPause returns the delay that a server requested when it rejected the worker, plus
-// jitter.
-func requestedPause(err error) time.Duration {
-	var e *client.Error
-	if !errors.As(err, &e) || e.RetryAfter <= 0 {
-		return 0
-	}
-	return e.RetryAfter + rand.N(e.RetryAfter)
 }
 
 // guarded calls f and converts a panic to an error. Interceptors and credentials are the
@@ -179,6 +155,7 @@ func (k *link) connect(ctx context.Context) (welcomed bool, err error) {
 		return false, err
 	}
 
+	// The client may already have ended this stream in order to connect to the leader.
 	if err := asMoved(context.Cause(stream.Context())); err != nil {
 		return true, err
 	}
@@ -234,7 +211,8 @@ func asMoved(err error) error {
 	return nil
 }
 
-// hello opens or resumes the session, and returns the server's first response.
+// hello opens or resumes the session, and returns the server's first response. It calls cancel
+// if that response does not arrive in time.
 func (k *link) hello(
 	stream rowlockv1.WorkerService_WorkClient, cancel context.CancelCauseFunc,
 ) (*rowlockv1.WorkResponse, error) {
@@ -244,9 +222,9 @@ func (k *link) hello(
 
 	hello := &rowlockv1.Hello{Worker: k.info, SessionId: k.session}
 	if k.session != 0 {
-		_, hello.Held = k.table.list()
+		_, hello.Held = k.table.heldLeases()
 	}
-	sent := k.deadline.now()
+	sent := k.deadline.now() // the TTL counts from here, so it ends before that of the servers
 	err := stream.Send(&rowlockv1.WorkRequest{Hello: hello})
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
@@ -262,7 +240,7 @@ func (k *link) hello(
 	}
 
 	session := welcome.GetSessionId()
-	fresh := welcome.GetFresh() || session != k.session
+	fresh := welcome.GetFresh() || session != k.session // no earlier session was resumed
 	ttl := time.Duration(welcome.GetTtlSeconds() * float64(time.Second))
 	k.config.Logger.Info("connected",
 		"session", session, "node", welcome.GetNodeId(), "fresh", fresh)
@@ -271,12 +249,13 @@ func (k *link) hello(
 	k.session = session
 	k.deadline.welcome(sent, ttl)
 	k.table.reattach(fresh)
-	k.table.connected()
-	k.welcome(session)
+	k.table.countConnect()
+	k.onWelcome(session)
 	return resp, nil
 }
 
-// handleResponse processes a message from the server.
+// handleResponse applies a message from the server. One message can carry any combination of
+// responses to outcomes, revoked leases, new tasks, requests to stop and a heartbeat response.
 func (k *link) handleResponse(resp *rowlockv1.WorkResponse) {
 	k.deadline.received(k.deadline.now())
 
@@ -290,7 +269,7 @@ func (k *link) handleResponse(resp *rowlockv1.WorkResponse) {
 	k.table.requestCancellations(resp.GetCancelling())
 
 	if resp.GetDrain() {
-		k.drain()
+		k.onDrain()
 	}
 	if beat := resp.GetBeat(); beat != nil {
 		k.deadline.acknowledge(beat.GetSequence(), beat.GetWantList())
@@ -309,6 +288,8 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 		select {
 		case <-k.wake:
 		case <-k.leave:
+			// A goodbye releases the remaining tasks to other workers. If one of them must not run
+			// again (lost_contact.go), leave the session to expire instead.
 			req.Reset()
 			req.Goodbye = !k.table.hasUnreportedDeath()
 			if err := stream.Send(&req); err == nil {
@@ -319,9 +300,9 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 			return
 		}
 
-		runtime.Gosched() // handlers that are about to finish join this message
+		runtime.Gosched() // let finishing handlers add their outcomes to this message
 		hasItems := k.table.fill(&req)
-		req.Beat = k.beat()
+		req.Beat = k.nextHeartbeat()
 		if !hasItems && req.Beat == nil {
 			continue
 		}
@@ -331,12 +312,16 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 	}
 }
 
-// beat returns the heartbeat to send now, or nil.
-func (k *link) beat() *rowlockv1.Beat {
+// nextHeartbeat returns the heartbeat to send now and records it as sent, or returns nil if none is
+// needed. It must be called after leaseTable.fill, for the same message.
+//
+// A heartbeat carries a digest of the worker's leases. If the leader's digest differs, it asks for
+// the full list, which the next scheduled heartbeat includes.
+func (k *link) nextHeartbeat() *rowlockv1.Beat {
 	sequence, withList, due := k.deadline.due(k.deadline.now())
 
-	// The response to a heartbeat confirms the starts that were sent up to then. A handler that
-	// waits for that gets an extra heartbeat.
+	// Some handlers wait until the leader knows that their task has started (confirm.go). The
+	// response to a heartbeat proves that, so add one to this message even if none is due.
 	if k.table.needsBeat() {
 		if !due {
 			sequence = k.deadline.extra(k.deadline.now())
@@ -350,9 +335,9 @@ func (k *link) beat() *rowlockv1.Beat {
 
 	beat := &rowlockv1.Beat{Sequence: sequence, HasList: withList}
 	if withList {
-		beat.Digest, beat.Held = k.table.list()
+		beat.Digest, beat.Held = k.table.heldLeases()
 	} else {
-		beat.Digest = k.table.sum()
+		beat.Digest = k.table.heldDigest()
 	}
 	return beat
 }

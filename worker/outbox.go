@@ -8,6 +8,21 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file builds the messages that a worker sends to the servers.
+//
+// Handlers never write to the stream. They update their task's lease in the lease table
+// (lease_table.go), add the lease to the table's outbox, and wake the sender goroutine (link.send).
+// The sender calls fill, which moves what has accumulated into one WorkRequest:
+//
+//   - the outcomes of attempts that have ended, such as a result or an error
+//   - the lease tokens of attempts that have started
+//   - the latest progress report of each running attempt
+//   - the worker's capacity, and its reason for pausing (pause.go), if they have changed
+//
+// Items that arrive during a send share the next message, so messages grow with the load and need
+// no timer. The outbox holds leases instead of copies of their data, which lets fill skip the start
+// and the progress of an attempt that has ended in the meantime.
+
 // The limits on the outcomes in one message and, separately, on its progress reports.
 const (
 	// maxMessageItems limits the length of each list.
@@ -22,15 +37,16 @@ const (
 // leaseTable.mu.
 //
 // Invariant: sending an outcome removes its lease from the outbox, but not from the table. If
-// the stream breaks before the server has responded, reattach queues the outcome again.
+// the stream breaks before the server has responded, reattach (session_leases.go) queues the
+// outcome again.
 type outbox struct {
 	outcomes   []*lease // leases whose attempt has ended
 	begun      []*lease // leases whose start has not been reported yet
 	progressed []*lease // leases with a new progress report
 
 	// The server remembers these values, so only changes are sent.
-	sentCapacity int        // the capacity last sent on this stream, or -1
-	sentPause    pauseCause // the cause last sent on this stream
+	sentCapacity int        // the capacity last sent on this stream; -1 before the first
+	sentPause    pauseCause // the cause last sent on this stream; zero if not paused
 }
 
 // fill moves pending items into req, and reports whether there are any. It reuses req's slices,
@@ -74,7 +90,7 @@ func (lt *leaseTable) fillOutcomes(req *rowlockv1.WorkRequest) {
 		bytes += outcomeBytes(&l.outcome)
 		taken++
 	}
-	lt.out.outcomes = lt.rest(lt.out.outcomes, taken)
+	lt.out.outcomes = lt.removeTaken(lt.out.outcomes, taken)
 }
 
 // outcomeBytes estimates the encoded size of an outcome from its fields of variable length.
@@ -94,11 +110,13 @@ func outcomeBytes(outcome *rowlockv1.Outcome) int {
 func (lt *leaseTable) fillStarted(req *rowlockv1.WorkRequest) {
 	for _, l := range lt.out.begun {
 		if l.state != leaseRunning || l.started {
-			continue
+			continue // the attempt has ended, or its start was already reported
 		}
 		l.started = true
 		req.Started = append(req.Started, l.given.GetToken())
 		if l.unconfirmed {
+			// The handler waits until the leader has seen this message. The sender adds a
+			// heartbeat, whose response proves that (confirm.go).
 			lt.confirm.unsent = append(lt.confirm.unsent, l)
 		}
 	}
@@ -121,15 +139,15 @@ func (lt *leaseTable) fillProgress(req *rowlockv1.WorkRequest) {
 			})
 			bytes += len(l.message)
 		}
-		l.progress = false
+		l.progress = false // the next report adds the lease to the outbox again
 		taken++
 	}
-	lt.out.progressed = lt.rest(lt.out.progressed, taken)
+	lt.out.progressed = lt.removeTaken(lt.out.progressed, taken)
 }
 
-// rest removes the first n leases from list, and wakes the sender if any remain. The caller
-// holds mu.
-func (lt *leaseTable) rest(list []*lease, n int) []*lease {
+// removeTaken removes the first n leases from list, in place. Any that remain did not fit into this
+// message, so it wakes the sender for another. The caller holds mu.
+func (lt *leaseTable) removeTaken(list []*lease, n int) []*lease {
 	left := copy(list, list[n:])
 	clear(list[left:])
 	if left > 0 {
@@ -138,16 +156,20 @@ func (lt *leaseTable) rest(list []*lease, n int) []*lease {
 	return list[:left]
 }
 
-// emptied clears a slice and keeps its capacity for reuse.
+// emptied returns s with length 0, for reuse. It clears the elements, so that the leases can be
+// garbage collected.
 func emptied(s []*lease) []*lease {
 	clear(s)
 	return s[:0]
 }
 
-// capacity returns the number of leases that the worker can hold. The caller holds mu.
+// capacity returns the number of leases that the worker can hold, including those that it already
+// has. The leader leases it tasks up to that number. It is one for each slot (Config.Concurrency),
+// plus the tasks to prefetch so that handlers need not wait for the network (prefetch.go). The
+// caller holds mu.
 func (lt *leaseTable) capacity() int {
 	if lt.drained {
-		return 0
+		return 0 // the worker is stopping
 	}
 
 	// A stray handler has lost its lease, but still occupies its slot.
@@ -155,105 +177,8 @@ func (lt *leaseTable) capacity() int {
 	running := lt.counts.busy - lt.counts.stray
 
 	capacity := slots + lt.pace.steadyPrefetch()
-	if lt.remaining >= 0 { // Config.MaxTasks is set
+	if lt.remaining >= 0 { // Config.MaxTasks allows only this many more starts
 		capacity = min(capacity, running+lt.remaining)
 	}
 	return lt.pause.limit(capacity, running)
-}
-
-// list returns the digest of all leases and their list.
-func (lt *leaseTable) list() (uint64, []*rowlockv1.HeldLease) {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-
-	held := make([]*rowlockv1.HeldLease, 0, len(lt.leases))
-	for _, l := range lt.sorted() {
-		held = append(held, l.held())
-	}
-	return lt.digest, held
-}
-
-// sum returns the digest of all leases.
-func (lt *leaseTable) sum() uint64 {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-	return lt.digest
-}
-
-// reattach prepares the table for a new stream, on which all unacknowledged items are sent
-// again. If the session is fresh, the leases that have no outcome are lost.
-func (lt *leaseTable) reattach(fresh bool) {
-	lt.mu.Lock()
-	defer lt.unlock()
-
-	lt.out.outcomes = emptied(lt.out.outcomes)
-	lt.out.begun = emptied(lt.out.begun)
-	lt.out.sentCapacity = -1
-	lt.out.sentPause = pauseCause{}
-	lt.confirm.unsent = nil
-	lt.confirm.pending = nil
-
-	lost := 0
-	for _, l := range lt.sorted() {
-		switch {
-		case l.state == leaseEnded:
-			lt.out.outcomes = append(lt.out.outcomes, l)
-		case fresh && l.journal.OutlivesSession.Load():
-			lt.forget(l, ErrLeaseLost)
-			lost++
-		case fresh:
-			lt.lose(l, ErrLeaseLost)
-			lost++
-		case l.state == leaseRunning:
-			l.started = false
-			lt.out.begun = append(lt.out.begun, l)
-		}
-	}
-
-	if lost > 0 {
-		lt.logLater(func() {
-			lt.logger.Warn("the session expired, and its leases were lost", "leases", lost)
-		})
-	}
-	lt.wakeSender()
-}
-
-// expire cancels all handlers and releases the prefetched tasks, because the session TTL has
-// passed without a response from the servers. The servers may still consider the session alive,
-// so the leases stay in the table until they respond.
-func (lt *leaseTable) expire() {
-	lt.mu.Lock()
-	defer lt.unlock()
-	if len(lt.leases) == 0 {
-		return
-	}
-
-	running := lt.counts.busy
-	waiting := lt.queue.len()
-	lt.logLater(func() {
-		lt.logger.Warn(
-			"no heartbeat was acknowledged within the session TTL; treating the leases as lost",
-			"running", running, "waiting", waiting)
-	})
-
-	lt.releaseQueued()
-	for _, l := range lt.leases {
-		if l.state == leaseRunning && !l.journal.OutlivesSession.Load() {
-			lt.stats.Lost++
-			l.givenUp = true
-			l.cancel(ErrLeaseLost)
-		}
-	}
-}
-
-// releaseQueued releases the tasks that are waiting for a handler. The caller holds mu.
-func (lt *leaseTable) releaseQueued() {
-	for lt.queue.len() > 0 {
-		l := lt.queue.pop()
-		if l.state == leaseQueued {
-			lt.stats.Released++
-			lt.releaseUnstarted(l)
-		}
-	}
-	lt.wakeSender()
 }

@@ -15,27 +15,45 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// Worker leases tasks from the servers and runs their handlers.
+// This file starts and stops a worker's goroutines. They communicate through the lease table
+// (lease_table.go), which holds each task from its arrival until the servers have acknowledged its
+// outcome:
+//
+//	servers <--> link <--> lease table <--> handler goroutines
+//
+//   - The link (link.go) keeps a stream to a server. It adds leased tasks to the table, and sends
+//     outcomes and heartbeats. The heartbeats keep the session alive, which is the worker's
+//     registration with the servers and owns its leases.
+//   - Config.Concurrency handler goroutines (handlerLoop) each take a task from the table, run its
+//     handler and store the outcome.
+//   - monitorSession (session_deadline.go) cancels the handlers if the session expires.
+//
+// A graceful shutdown stops the handlers first (drain.go) and the link last, because the final
+// outcomes must still be sent.
+
+// Worker leases tasks from the servers and runs their handlers. Create one with [New], register
+// handlers with [Handle], and then call [Worker.Run].
 type Worker struct {
 	// Set before Run, and not replaced afterwards.
 	config       Config
 	service      rowlockv1.WorkerServiceClient
-	handlers     handlers
-	middleware   []Middleware
-	coder        coder
-	journals     *journal.Remote
-	journalCache *journal.Cache
-	outputSender *outputSender // nil if Config.NoOutput is set
-	streamSender *streamSender
+	handlers     handlers      // by task kind
+	middleware   []Middleware  // the first is the outermost
+	coder        coder         // decodes payloads and encodes results with the client's codec
+	outputSender *outputSender // sends the output of tasks; nil if Config.NoOutput is set
 
-	// The session. The link adds leases to the table, and the handler goroutines take them from
-	// it and put their outcomes back.
-	session  atomic.Uint64 // 0 until the first Welcome
-	deadline sessionDeadline
-	table    *leaseTable
-	pool     sync.WaitGroup // the handler goroutines
-	wake     chan struct{}  // signalled when there is something to send
-	welcomed chan struct{}  // signalled when a Welcome has changed the session deadline
+	// For durable steps (package steps). A task's journal records its steps for later attempts.
+	journals     *journal.Remote // reads and writes journals on the servers
+	journalCache *journal.Cache  // lets a resumed task read only what has changed
+	streamSender *streamSender   // sends the text that steps stream
+
+	// The session and its leases.
+	session  atomic.Uint64   // the session's ID; 0 until the first one opens
+	deadline sessionDeadline // when heartbeats are due, and when the session expires
+	table    *leaseTable     // the tasks that the worker holds
+	pool     sync.WaitGroup  // the handler goroutines
+	wake     chan struct{}   // tells the link that there is something to send
+	welcomed chan struct{}   // tells monitorSession that a handshake has changed the deadline
 
 	// The life cycle. Invariant: each step happens at most once, so a Worker cannot be restarted.
 	ran       atomic.Bool   // Run has been called
@@ -44,10 +62,11 @@ type Worker struct {
 	drained   chan struct{} // closed when an operator drains the worker
 	drainOnce sync.Once     // closes drained
 	done      chan string   // receives the reason that the worker stops itself; never blocks
-	leave     chan struct{} // closed to make the link say goodbye
+	leave     chan struct{} // closed to make the link close the session
 }
 
-// New returns a Worker. Register handlers, then call Run.
+// New returns a Worker, or an error if config is invalid. The Worker does not contact the servers
+// until Run is called.
 func New(c *client.Client, config Config) (*Worker, error) {
 	config, err := config.withDefaults()
 	if err != nil {
@@ -59,7 +78,11 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		deadline: sessionDeadline{now: config.Clock},
 		service:  rowlockv1.NewWorkerServiceClient(c.Conn()),
 		handlers: make(handlers),
-		coder:    coder{c.Codec(), config.RefusePlain, map[string]bool{}},
+		coder: coder{
+			Codec:        c.Codec(),
+			refusePlain:  config.RefusePlain,
+			failureKinds: map[string]bool{},
+		},
 		journals: journal.NewRemote(c.Conn()),
 		wake:     make(chan struct{}, 1),
 		welcomed: make(chan struct{}, 1),
@@ -79,6 +102,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 // Ready returns a channel that is closed once the Worker has registered with the servers.
 func (w *Worker) Ready() <-chan struct{} { return w.ready }
 
+// isReady reports whether the Worker has ever had a session.
 func (w *Worker) isReady() bool {
 	select {
 	case <-w.ready:
@@ -116,16 +140,16 @@ func (w *Worker) Run(ctx context.Context) error {
 	// The shutdown begins when stopping is done. The handlers and the link must continue
 	// through the grace period, so they derive from base instead.
 	base := context.WithoutCancel(ctx)
-	stopping, stopFor := context.WithCancelCause(ctx)
-	stop := func() { stopFor(nil) }
+	stopping, stopWithCause := context.WithCancelCause(ctx)
+	stop := func() { stopWithCause(nil) }
 	defer stop()
 
-	w.table.overrun = func() { stopFor(ErrStuck) }
+	w.table.overrun = func() { stopWithCause(ErrStuck) } // called if too many handlers are stuck
 	w.startHandlers(base)
 
 	var background sync.WaitGroup
-	linked, unlink := context.WithCancel(base)
-	linkEnded := w.startLink(linked, &background)
+	linkCtx, cancelLink := context.WithCancel(base)
+	linkEnded := w.startLink(linkCtx, &background)
 	background.Go(func() { w.finishWhenDrained(stopping, stop) })
 	if w.config.UntilEmpty {
 		background.Go(func() { w.finishWhenEmpty(stopping) })
@@ -134,13 +158,15 @@ func (w *Worker) Run(ctx context.Context) error {
 	var err error
 	select {
 	case <-stopping.Done():
-		err = w.stopGracefully(unlink, linkEnded)
+		err = w.stopGracefully(cancelLink, linkEnded)
 	case err = <-linkEnded:
 		w.stopAtOnce()
 	}
 
+	// Stop the remaining goroutines. A handler that has ignored its cancellation may never return,
+	// so wait for the handler goroutines only if all are idle.
 	stop()
-	unlink()
+	cancelLink()
 	background.Wait()
 	handlersReturned := w.table.close()
 	if handlersReturned {
@@ -157,13 +183,15 @@ func (w *Worker) Run(ctx context.Context) error {
 	return err
 }
 
-// startHandlers starts the handler goroutines, and lets the table replace one that is stuck.
+// startHandlers starts the handler goroutines. It also lets the table start a replacement for one
+// that is stuck, which means that its handler keeps running well past the timeout (stuck.go).
 func (w *Worker) startHandlers(base context.Context) {
+	// The built-in middleware is outermost, so that the program's middleware sees decoded tasks.
 	handlers := w.handlers.wrap(w.middleware)
 	handlers = handlers.wrap([]Middleware{w.fetchParents, w.coder.wrap})
 
 	startOne := func() {
-		w.pool.Go(func() { w.work(base, handlers) })
+		w.pool.Go(func() { w.handlerLoop(base, handlers) })
 	}
 	w.table.replace = startOne
 	for range w.config.Concurrency {
@@ -182,19 +210,20 @@ func (w *Worker) startLink(ctx context.Context, background *sync.WaitGroup) <-ch
 
 	ended := make(chan error, 1)
 	background.Go(func() {
-		ended <- w.link().run(ctx)
+		ended <- w.newLink().run(ctx)
 		w.table.markDisconnected()
 	})
 	return ended
 }
 
-// stopGracefully drains the worker, and then gives the link leaveTime to close the session.
-func (w *Worker) stopGracefully(unlink context.CancelFunc, linkEnded <-chan error) error {
+// stopGracefully lets the handlers finish and report their outcomes, and then waits up to leaveTime
+// for the link to close the session.
+func (w *Worker) stopGracefully(cancelLink context.CancelFunc, linkEnded <-chan error) error {
 	drainErr := w.drain()
 
 	close(w.leave)
 	if !w.isReady() {
-		unlink() // there is no session to close
+		cancelLink() // there is no session to close
 	}
 	select {
 	case linkErr := <-linkEnded:
@@ -212,23 +241,23 @@ func (w *Worker) stopAtOnce() {
 	w.table.await(stopTime, func() bool { return w.table.counts.busy == 0 })
 }
 
-// link creates the link that keeps the worker connected.
-func (w *Worker) link() *link {
+// newLink creates the link that keeps the worker connected.
+func (w *Worker) newLink() *link {
 	return &link{
-		config:   w.config,
-		service:  w.service,
-		info:     w.config.info(w.handlers.kinds()),
-		table:    w.table,
-		deadline: &w.deadline,
-		wake:     w.wake,
-		leave:    w.leave,
-		welcome:  w.welcome,
-		drain:    w.onDrain,
+		config:    w.config,
+		service:   w.service,
+		info:      w.config.info(w.handlers.kinds()),
+		table:     w.table,
+		deadline:  &w.deadline,
+		wake:      w.wake,
+		leave:     w.leave,
+		onWelcome: w.onWelcome,
+		onDrain:   w.onDrain,
 	}
 }
 
-// welcome is called each time the servers open or resume the worker's session.
-func (w *Worker) welcome(session uint64) {
+// onWelcome is called each time the servers open or resume the worker's session.
+func (w *Worker) onWelcome(session uint64) {
 	w.session.Store(session)
 	w.readyOnce.Do(func() { close(w.ready) })
 	select {
@@ -237,9 +266,11 @@ func (w *Worker) welcome(session uint64) {
 	}
 }
 
-// work is the loop of a handler goroutine. It runs one task at a time until the lease table is
-// closed.
-func (w *Worker) work(base context.Context, handlers handlers) {
+// handlerLoop is the body of a handler goroutine. It runs one task at a time, until the lease table
+// is closed or the goroutine has been replaced as stuck.
+func (w *Worker) handlerLoop(base context.Context, handlers handlers) {
+	// Durable steps distinguish the handler's goroutine from those that it starts. The lookup is
+	// slow, so do it once instead of for each task.
 	goroutine := journal.CurrentGoroutine()
 
 	var current *lease
@@ -247,7 +278,7 @@ func (w *Worker) work(base context.Context, handlers handlers) {
 		// If neither return below was reached, a handler has called runtime.Goexit. Start a
 		// replacement.
 		if current != nil && !current.stuck {
-			w.pool.Go(func() { w.work(base, handlers) })
+			w.pool.Go(func() { w.handlerLoop(base, handlers) })
 		}
 	}()
 
@@ -262,18 +293,22 @@ func (w *Worker) work(base context.Context, handlers handlers) {
 		current.goroutine = goroutine
 		w.attempt(ctx, cancel, handlers.of(current.task.Kind), current)
 
-		// A stuck handler has lost its slot. The field needs no lock here, because it no longer
-		// changes once the attempt has ended.
+		// If the handler was stuck, another goroutine has replaced this one. The field needs no
+		// lock here, because it no longer changes once the attempt has ended.
 		if current.stuck {
 			return
 		}
 	}
 }
 
-// attempt runs a task and records its outcome.
+// attempt runs the task of lease l and stores its outcome in the table, even if the handler panics
+// or exits its goroutine. If ctx is done before the handler starts, the task is released instead.
+// cancel must cancel ctx.
 func (w *Worker) attempt(
 	ctx context.Context, cancel context.CancelCauseFunc, handler HandlerFunc, l *lease,
 ) {
+	// If the task crashes this process, the leader can count that against it only if it knows
+	// that the task has started (confirm.go).
 	l.awaitConfirmation(ctx)
 
 	begin := time.Now()
@@ -299,68 +334,15 @@ func (w *Worker) attempt(
 
 	l.ran.Store(true)
 	handlerCtx := w.handlerContext(ctx, cancel, l)
+
+	// detached replaces the handler's error with its text, so that the table does not call the
+	// program's Error method while it holds its lock.
 	outcome = try(handlerCtx, handler, &l.task).detached()
 	if outcome.Kind == Completed || outcome.Kind == FailedForGood {
-		l.journal.Uncache()
+		l.journal.Uncache() // the task will not resume
 	}
-	l.shortResult = l.task.shortResult
+	l.shortResult = l.task.shortResult // sent instead if the servers refuse a large result
 }
 
+// sortedKeys returns the keys of m in ascending order.
 func sortedKeys(m map[string]int) []string { return slices.Sorted(maps.Keys(m)) }
-
-// Stats holds a Worker's counters since it was created.
-type Stats struct {
-	// Completed, Failed and Snoozed count the attempts with those outcomes.
-	Completed uint64
-	Failed    uint64
-	Snoozed   uint64
-	// Suspended counts attempts that ended to wait for a sleep, signal or child.
-	Suspended uint64
-	// Released counts tasks that were released without counting an attempt.
-	Released uint64
-	// Refused counts outcomes that were rejected because the lease was already lost.
-	Refused uint64
-	// Lost counts leases that were revoked while the task was running or prefetched, or
-	// abandoned because the servers did not respond.
-	Lost uint64
-	// Connects counts the streams opened.
-	Connects uint64
-
-	// Running is the current number of running tasks.
-	Running int
-	// Waiting is the current number of prefetched tasks.
-	Waiting int
-	// Unacknowledged is the number of finished tasks whose outcome is not yet known to be durable.
-	Unacknowledged int
-	// Stuck is the number of handlers that are ignoring their timeout. They do not count as
-	// Running.
-	Stuck int
-	// Paused reports whether a handler has paused leasing with RawTask.PauseWorker.
-	Paused bool
-}
-
-// Stats returns the current counters.
-func (w *Worker) Stats() Stats { return w.table.snapshot() }
-
-// snapshot returns the counters, with the current numbers of tasks.
-func (lt *leaseTable) snapshot() Stats {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-
-	stats := lt.stats
-	stats.Paused = lt.pause.reason != ""
-	stats.Running = lt.counts.busy
-	stats.Waiting = lt.queue.len()
-
-	// Every lease that is neither running nor prefetched waits for an acknowledgement.
-	runningWithLease := lt.counts.busy - lt.counts.stray
-	stats.Unacknowledged = max(0, len(lt.leases)-runningWithLease-stats.Waiting)
-	return stats
-}
-
-// connected counts an opened stream.
-func (lt *leaseTable) connected() {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-	lt.stats.Connects++
-}
