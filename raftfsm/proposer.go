@@ -2,9 +2,11 @@ package raftfsm
 
 import (
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -16,22 +18,31 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file implements group commit on the leader. Every log entry costs a disk write on a quorum
+// of members, so the commands of concurrent callers share an entry. One caller's commands are a
+// proposal, and the proposals that share an entry are a batch.
+//
+// The code here admits and queues proposals, and returns their results. flusher.go seals the
+// batches: it closes each to further proposals, encodes it and submits it to raft.
+
 const (
-	// maxInFlight bounds the entries in flight. raft's proposal channel holds 64 entries and
-	// proposer.watched holds twice maxInFlight, so neither ever blocks the flusher.
+	// maxInFlight bounds the entries that are submitted to raft but not yet applied. raft's
+	// proposal channel holds 64 entries and proposer.watched holds twice maxInFlight, so neither
+	// ever blocks the flusher.
 	maxInFlight = setaside.MaxInFlight
 
 	// companionReserve is the number of bytes that each entry reserves for its header and
 	// companions. A companion that does not fit fails with ErrOverloaded.
 	companionReserve = 8 << 10
 
-	// maxProposal is the largest encoded size of the commands in one proposal. From
-	// LevelLargeEntries, the limit is maxLargeProposal.
+	// maxProposal is the largest encoded size of the commands in one proposal. Once all members
+	// support the feature level LevelLargeEntries, the limit is maxLargeProposal.
 	maxProposal      = MaxEntryBytes - companionReserve
 	maxLargeProposal = MaxLargeEntryBytes - companionReserve
 
 	// urgentDivisor lets urgent commands exceed the limits on pending proposals by an eighth.
-	// Outcomes and leases then still get through while producers have filled the queue.
+	// Workers can then still lease tasks and report outcomes while enqueue requests have filled
+	// the queue.
 	urgentDivisor = 8
 )
 
@@ -48,8 +59,8 @@ type Dispatcher interface {
 	Leadership(leader bool)
 }
 
-// Companion is a command that the dispatcher adds to an entry. Done is called exactly once,
-// under the same rules as the callback of Submit.
+// Companion is a command that the dispatcher adds to an entry, such as a lease of the tasks that
+// the entry enqueues. Done is called exactly once, under the same rules as the callback of Submit.
 type Companion struct {
 	Command task.Command
 	Done    func(task.Result, error)
@@ -60,21 +71,22 @@ type proposal struct {
 	n       int                        // number of commands
 	encoded *[]byte                    // a pooled buffer; nil once it is in the entry
 	done    func([]task.Result, error) // receives n results, or an error
-	basedOn proposalTimeline
-	memory  int64 // bytes reserved with the memoryGuard
-	early   bool  // it is accepted before the proposer opens
+	basedOn proposalTimeline           // detects a restore since the caller read the state
+	memory  int64                      // bytes reserved with the memoryGuard
+	early   bool                       // accepted even before the proposer opens; see proposeEarly
 }
 
 // batch is a group of proposals that becomes one entry.
 //
 // Invariant: once the batch is sealed, its proposals cover all commands of the entry in order,
-// including prefixes and companions. deliver can therefore divide the results by counting.
+// including those that the flusher adds before the callers' commands (prefixes) and after them
+// (companions). deliver can therefore divide the results by counting.
 type batch struct {
 	proposals []proposal
 	commands  []task.Command // the callers' commands, without prefixes and companions
 	bytes     int            // encoded size of commands
 	memory    int64          // bytes reserved by the proposals
-	timeline  uint64         // timeline that all the proposals belong to
+	timeline  uint64         // shared by all the proposals; see proposalTimeline
 	created   time.Time      // when the first proposal was added
 
 	// Set by the flusher when it seals the batch.
@@ -87,11 +99,16 @@ type batch struct {
 // A proposal passes through three goroutines:
 //
 //  1. Its caller encodes it and adds it to the last batch in the queue.
-//  2. The flusher seals the first batch when a slot is free, and submits it to raft.
+//  2. The flusher seals the first batch and submits it to raft. The batch then holds one of
+//     config.InFlight slots, until its callers have been notified.
 //  3. The fsm applies the entry and delivers the results. If raft fails the entry, watch
 //     delivers the error instead.
 //
-// No timer is involved: a batch grows while it waits for a slot (ADR 2 and ADR 6).
+// No timer is involved. A lone proposal is sealed at once, and under load a batch grows while it
+// waits for a slot. See ADR 2 and ADR 6 in docs/adr.
+//
+// The proposer is open while this member serves as leader, and closed otherwise. A closed
+// proposer refuses new proposals.
 //
 // Invariant: a proposal is in at most one of queue, refused and inFlight. The goroutine that
 // removes it from the proposer calls its done callback, so the callback runs exactly once.
@@ -102,34 +119,34 @@ type proposer struct {
 	log    interface {
 		Apply(entry []byte, timeout time.Duration) raft.ApplyFuture
 	}
-	clock   *clock.Clock
+	clock   *clock.Clock                       // source of the entries' timestamps
 	space   interface{ Admit(size int) error } // refuses new work on a full disk
-	memory  *memoryGuard
+	memory  *memoryGuard                       // refuses new work when memory is short
 	metrics *metrics
 
-	node       uint64            // random ID of this process, written to its entries' headers
-	wake       chan struct{}     // wakes the flusher
-	watched    chan watched      // from the flusher to watch
-	closed     func() error      // returns the error for proposals while the proposer is closed
-	level      func() uint32     // returns the cluster's feature level
-	dispatcher func() Dispatcher // returns the source of companions, or nil
-	refresh    func()            // brings the agreed time up to date
+	node       uint64              // random ID of this process, written to its entries' headers
+	wake       chan struct{}       // wakes the flusher
+	watched    chan submittedEntry // from the flusher to watch
+	closed     func() error        // returns the error for proposals while the proposer is closed
+	level      func() uint32       // returns the cluster's feature level
+	dispatcher func() Dispatcher   // returns the source of companions, or nil
+	refresh    func()              // updates clock; see clockMonitor.refresh
 
 	// Owned by the flusher.
 	random          *rand.ChaCha8 // source of the entries' seeds
 	seq             uint64        // seq of the last sealed batch
-	recentProposals int           // decaying maximum of proposals per entry
+	recentProposals int           // decaying maximum of proposals per entry; see yieldThreshold
 	yield           func()        // lets other goroutines run
 
 	mu       sync.Mutex // guards the fields below
-	leads    bool       // whether proposals are accepted
+	leads    bool       // whether the proposer is open
 	ended    bool       // the flusher has exited, so the proposer cannot reopen
-	timeline uint64     // current timeline of the state
+	timeline uint64     // changes with each restore; see enterTimeline
 	pauses   int        // leadership transfers in progress; no entry is sealed while positive
 
 	queue    []*batch          // oldest first; only the last one grows
-	inFlight map[uint64]*batch // by seq
-	refused  []refusal
+	inFlight map[uint64]*batch // sealed batches, by seq
+	refused  []refusal         // waiting for the flusher to call their callbacks
 
 	slots    int // batches between sealNext and release, limited by config.InFlight
 	bytes    int // limited by config.PendingBytes
@@ -142,19 +159,44 @@ type refusal struct {
 	err  error
 }
 
-// watched is an entry that has been submitted to raft.
-type watched struct {
-	seq    uint64
+// submittedEntry is an entry that has been submitted to raft.
+type submittedEntry struct {
+	seq    uint64 // key of its batch in proposer.inFlight
 	future raft.ApplyFuture
 }
 
-// submit queues commands that stay adjacent in one entry. While the node is running, it never
-// calls done on the caller's goroutine.
+// newProposer returns a proposer that rejects all proposals until open is called. Node.assemble
+// sets its remaining dependencies.
+func newProposer(config ProposalConfig, clk *clock.Clock, metrics *metrics) (*proposer, error) {
+	var seed [32]byte
+	if _, err := cryptorand.Read(seed[:]); err != nil {
+		return nil, fmt.Errorf("seed: %w", err)
+	}
+	random := rand.NewChaCha8(seed)
+
+	return &proposer{
+		config:   config,
+		clock:    clk,
+		metrics:  metrics,
+		refresh:  func() {},
+		node:     random.Uint64(),
+		random:   random,
+		yield:    runtime.Gosched,
+		wake:     make(chan struct{}, 1),
+		watched:  make(chan submittedEntry, 2*maxInFlight),
+		inFlight: map[uint64]*batch{},
+	}, nil
+}
+
+// submit queues commands that stay adjacent in one entry, and calls done once with their results
+// or an error. While the node is running, it never calls done on the caller's goroutine. If
+// urgent is set, the commands may exceed the limits on pending proposals; see urgentDivisor.
 func (p *proposer) submit(commands []task.Command, urgent bool, done func([]task.Result, error)) {
 	p.submitSeen(commands, proposalTimeline{}, urgent, done)
 }
 
-// submitSeen is like submit, but fails with ErrRestored if the timeline is no longer basedOn.
+// submitSeen is like submit, for commands that depend on state that the caller has read. It fails
+// with ErrRestored if a restore has replaced that state; see proposalTimeline.
 func (p *proposer) submitSeen(
 	commands []task.Command,
 	basedOn proposalTimeline,
@@ -174,14 +216,14 @@ func (p *proposer) submitSeen(
 	p.signal()
 }
 
-// proposeEarly proposes a command of a leader that does not serve yet, and waits until it is
-// applied.
+// proposeEarly proposes a command while the proposer is still closed, and waits until it is
+// applied. A new leader uses it for the entries that must precede all requests of its term.
 func (p *proposer) proposeEarly(ctx context.Context, command task.Command) error {
 	commands := []task.Command{command}
 	applied := make(chan error, 1)
 	prop := proposal{
 		n:       1,
-		encoded: encode(commands),
+		encoded: encodeCommands(commands),
 		done:    func(_ []task.Result, err error) { applied <- err },
 		early:   true,
 	}
@@ -221,6 +263,8 @@ func (p *proposer) enqueue(
 	if len(commands) == 0 {
 		return errors.New("nothing to propose")
 	}
+
+	// A member that is too old for a command would stop at its entry.
 	for _, c := range commands {
 		required := task.LevelOf(c)
 		if required > task.BaseLevel && required > p.level() {
@@ -228,10 +272,10 @@ func (p *proposer) enqueue(
 		}
 	}
 
-	encoded := encode(commands)
+	encoded := encodeCommands(commands)
 	reserved, err := p.admit(commands, *encoded)
 	if err != nil {
-		recycle(encoded)
+		recycleEncoding(encoded)
 		return err
 	}
 
@@ -244,7 +288,7 @@ func (p *proposer) enqueue(
 	}
 	if err := p.add(commands, prop, urgent); err != nil {
 		p.memory.release(reserved)
-		recycle(encoded)
+		recycleEncoding(encoded)
 		return err
 	}
 	return nil
@@ -253,8 +297,8 @@ func (p *proposer) enqueue(
 // admit checks that the commands can be decoded, and that the disk and memory have room for
 // them. It returns the bytes that it has reserved with the memoryGuard.
 func (p *proposer) admit(commands []task.Command, encoded []byte) (reserved int64, err error) {
-	// A command that wraps another is built by several layers of code, none of which sees the
-	// whole.
+	// Once committed, an undecodable command would stop every member. Commands that wrap another
+	// are checked, because several layers of code build them and none validates the whole.
 	wraps := func(c task.Command) bool { return task.Inner(c) != c }
 	if slices.ContainsFunc(commands, wraps) {
 		if err := task.CheckCommands(encoded); err != nil {
@@ -289,7 +333,8 @@ func (p *proposer) closedError() error {
 	return p.closed()
 }
 
-// add appends the proposal of the given commands to the queue.
+// add appends prop, the proposal of the given commands, to the queue. It fails if the proposal is
+// too large or predates a restore, or if the proposer is closed or full.
 func (p *proposer) add(commands []task.Command, prop proposal, urgent bool) error {
 	size := len(*prop.encoded)
 	if err := p.checkSize(size); err != nil {
@@ -338,8 +383,8 @@ func (p *proposer) checkSize(size int) error {
 	return nil
 }
 
-// hasRoom reports whether the limits on pending proposals allow one more. The caller must hold
-// p.mu.
+// hasRoom reports whether the limits on pending proposals allow one more of the given size. The
+// limits are higher if it is urgent. The caller must hold p.mu.
 func (p *proposer) hasRoom(bytes, commands int, urgent bool) bool {
 	maxBytes := p.config.PendingBytes
 	maxCommands := p.config.PendingCommands
@@ -365,8 +410,8 @@ func (p *proposer) batchFor(size int) *batch {
 	return b
 }
 
-// creates reports whether any of the commands creates tasks, or a schedule or batch that will
-// create tasks.
+// creates reports whether any of the commands creates tasks, or a schedule or task batch that will
+// create tasks. Only these are refused when disk space is short, so existing tasks can still finish.
 func creates(commands []task.Command) bool {
 	for _, c := range commands {
 		switch c := task.Inner(c).(type) {
@@ -395,7 +440,7 @@ func (p *proposer) signal() {
 	}
 }
 
-// open starts accepting proposals.
+// open starts accepting proposals, unless the flusher has exited.
 func (p *proposer) open() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -471,7 +516,9 @@ func (p *proposer) idle() bool {
 	return len(p.queue) == 0 && p.slots == 0
 }
 
-// deliver gives each caller its results.
+// deliver gives each caller its part of the entry's results. If the state machine refused all of
+// a caller's commands because the cluster's time is being set back, the caller gets an error that
+// it can retry instead.
 func (b *batch) deliver(results []task.Result) {
 	for _, prop := range b.proposals {
 		own := results[:prop.n:prop.n] // an append must not overwrite the next caller's results
@@ -490,114 +537,4 @@ func (b *batch) fail(err error) {
 	for _, prop := range b.proposals {
 		prop.done(nil, err)
 	}
-}
-
-// A proposal is based on the state that its caller has read. A restore replaces that state,
-// after which a reference such as a position in the history may identify a different task. Each
-// entry therefore records the timeline of its commands, and has no effect in any other
-// timeline.
-
-// proposalTimeline is the timeline of the state on which a proposal is based. The zero value
-// stands for the timeline that is current when the proposal is queued.
-type proposalTimeline struct {
-	set      bool
-	timeline uint64
-}
-
-// Timeline returns the timeline of this member's state. A caller that bases commands on a read
-// must call Timeline before the read, and pass the result to SubmitSeen.
-func (n *Node) Timeline() uint64 { return n.replica.timeline.Load() }
-
-// SubmitSeen is like Submit, for commands that refer to state that the caller read in the given
-// timeline. If a restore takes effect before the commands are applied, they fail with
-// ErrRestored.
-func (n *Node) SubmitSeen(
-	timeline uint64,
-	commands []task.Command,
-	urgent bool,
-	done func([]task.Result, error),
-) {
-	basedOn := proposalTimeline{set: true, timeline: timeline}
-	n.proposer.submitSeen(commands, basedOn, urgent, done)
-}
-
-// enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to
-// the old timeline, and closes the proposer until this member starts serving as leader again.
-// It does nothing if the timeline is unchanged.
-//
-// It must be called before the new state becomes visible. A proposal based on the old state is
-// then either already queued, and rejected here, or arrives later and finds a different
-// timeline or a closed proposer.
-func (p *proposer) enterTimeline(timeline uint64) {
-	p.mu.Lock()
-	same := p.timeline == timeline
-	p.timeline = timeline
-	p.mu.Unlock()
-
-	if !same {
-		p.close(ErrRestored)
-	}
-}
-
-const (
-	// smallEncoding is the size limit of the pool of small buffers. Larger buffers have a
-	// separate pool, so that a single task never occupies a buffer that was sized for a batch.
-	smallEncoding = 64 << 10
-
-	// maxPooledEncoding is the capacity of the largest buffer that is reused.
-	maxPooledEncoding = 2 * MaxEntryBytes
-
-	// newTaskOverhead is the approximate encoded size of a new task without its payload. If it
-	// is too low, the buffer grows.
-	newTaskOverhead = 64
-)
-
-// smallEncodings and batchEncodings are buffers for encoded commands.
-var (
-	smallEncodings = sync.Pool{New: newEncoding}
-	batchEncodings = sync.Pool{New: newEncoding}
-)
-
-func newEncoding() any { return new([]byte) }
-
-// encode encodes commands into a pooled buffer, which the caller must pass to recycle.
-func encode(commands []task.Command) *[]byte {
-	size := encodedSize(commands)
-	buffer := encodingPool(size).Get().(*[]byte)
-	*buffer = slices.Grow(*buffer, size)
-	for _, c := range commands {
-		*buffer = task.AppendCommand(*buffer, c)
-	}
-	return buffer
-}
-
-// recycle returns a buffer to its pool.
-func recycle(buffer *[]byte) {
-	size := cap(*buffer)
-	if size > maxPooledEncoding {
-		return
-	}
-	*buffer = (*buffer)[:0]
-	encodingPool(size).Put(buffer)
-}
-
-// encodingPool returns the pool for buffers of the given size.
-func encodingPool(size int) *sync.Pool {
-	if size <= smallEncoding {
-		return &smallEncodings
-	}
-	return &batchEncodings
-}
-
-// encodedSize estimates the encoded size of the commands. It counts only the tasks of Enqueue
-// commands, because the rest is usually small.
-func encodedSize(commands []task.Command) (size int) {
-	for _, c := range commands {
-		if e, ok := task.Inner(c).(*task.Enqueue); ok {
-			for i := range e.Tasks {
-				size += newTaskOverhead + len(e.Tasks[i].Payload)
-			}
-		}
-	}
-	return size
 }
