@@ -14,19 +14,31 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fsm applies the log to the state machine. raft calls it from a single goroutine, on every
-// member. On the member that proposed an entry, it also delivers the results to the callers that
-// wait in the entry's batch; see proposer.
+// fsm connects raft to the state machine. raft calls it from a single goroutine, on every member,
+// for three purposes:
+//
+//   - ApplyBatch applies committed entries. On the member that proposed an entry, it also delivers
+//     the results to the callers that wait in the entry's batch; see proposer.
+//   - Snapshot makes the state durable as a checkpoint, which writes the changes in memory to the
+//     state file. That file is the snapshot; see checkpointer.
+//   - Restore installs the leader's state file on a member that is too far behind to catch up
+//     from the log.
+//
+// A restore from a backup does not go through Restore. It is a log entry that names a state file,
+// which every member installs when it applies that entry; see installImage.
+//
+// raft gives an FSM no way to reject a committed entry. If one cannot be applied, fsm stops the
+// node and ignores all later entries; see stopAt.
 //
 // Invariant: entries are applied in order, each at most once, and only when they are on this
 // member's disk.
 type fsm struct {
-	replica     *replica // the state machine and its log position
-	proposer    *proposer
-	checkpoints *checkpointer
-	snapshots   *snapshots  // receives state files from the leader
-	leadership  *leadership // the components that run only on the leader
-	store       *store.Store
+	replica     *replica      // the state machine and its log position
+	proposer    *proposer     // holds the callers that wait for results
+	checkpoints *checkpointer // writes the applied changes to store
+	snapshots   *snapshots    // receives state files from the leader
+	leadership  *leadership   // the components that run only on the leader
+	store       *store.Store  // the state file
 	log         *raftLog
 	payloads    *hydrator // reads evicted data of leased tasks from disk
 	fatal       *fatal    // stops the node
@@ -45,14 +57,14 @@ func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry
 // ApplyBatch applies committed entries once they are on this member's disk (see logTail).
 // Results go directly to the callers of Submit, not through raft.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	agreed := time.Now()
+	committedAt := time.Now()
 	if !f.broken {
 		last := logs[len(logs)-1].Index
 		if err := f.log.tail.waitWritten(last, true /* waitForSpace */); err != nil {
 			f.broken = true // the node is stopping
 		}
 	}
-	committed := time.Now()
+	writtenAt := time.Now()
 
 	for _, entry := range logs {
 		alreadyApplied := entry.Index <= f.replica.applied.index.Load()
@@ -62,7 +74,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 
 		switch entry.Type {
 		case raft.LogCommand:
-			f.apply(entry, agreed, committed)
+			f.apply(entry, committedAt, writtenAt)
 		case raft.LogConfiguration:
 			f.replica.configure(entry)
 		default: // raft passes no other types
@@ -79,16 +91,17 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return f.responses[:len(logs)]
 }
 
-// apply applies a command entry. For metrics, agreed is when raft reported the entry as
-// committed, and committed is when the entry was also on this member's disk.
-func (f *fsm) apply(entry *raft.Log, agreed, committed time.Time) {
+// apply applies a command entry, carries out its effects and notifies those who wait for it. The
+// times are for metrics: committedAt is when raft reported the entry as committed, and writtenAt
+// is when the entry was also on this member's disk.
+func (f *fsm) apply(entry *raft.Log, committedAt, writtenAt time.Time) {
 	ours := f.takeBatch(entry)
 	hasCallers := ours != nil
 	if hasCallers {
-		f.metrics.committed(ours.sealed, entry.AppendedAt, agreed, committed)
+		f.metrics.committed(ours.sealed, entry.AppendedAt, committedAt, writtenAt)
 	}
 
-	// Change the state.
+	// Change the state, after waiting for a checkpoint if too many changes are unwritten.
 	f.checkpoints.throttle()
 	start := time.Now()
 	out, err := f.replica.apply(entry, hasCallers)
@@ -108,8 +121,10 @@ func (f *fsm) apply(entry *raft.Log, agreed, committed time.Time) {
 		f.stopAt(entry, ours, err)
 		return
 	}
-	dispatcher := f.leadership.applied(ours, &out)
+	dispatcher := f.leadership.applied(ours, &out) // nil unless this member serves as leader
 	if hasCallers {
+		// Complete the leases in the results before they go to workers: add the data that is only
+		// on disk, and mark the tasks that must wait for memory before they run steps.
 		f.payloads.hydrate(out.results)
 		f.proposer.memory.steps.pauseLeases(out.results)
 	}
@@ -144,8 +159,8 @@ func (f *fsm) takeBatch(entry *raft.Log) *batch {
 	return f.proposer.take(header.Seq)
 }
 
-// enforceChecksum compares this member's state hashes with the majority's hashes, which an
-// entry has announced.
+// enforceChecksum returns an error if this member's state has diverged. Each verdict is the hash
+// that a majority of the members computed at an earlier entry; see consistencyChecker.
 func (f *fsm) enforceChecksum(verdicts []task.Checksum) error {
 	for _, v := range verdicts {
 		majority := Checksum{Index: v.Agreed, Hash: v.Hash}
@@ -159,11 +174,26 @@ func (f *fsm) enforceChecksum(verdicts []task.Checksum) error {
 // stopAt stops the node at an entry that is corrupt or requires a newer version, because
 // skipping the entry would make this member diverge from the others. It is also called if the
 // entry shows that this member has already diverged.
+//
+// ours is the entry's batch, or nil. Its callers get ErrUnknownOutcome, because the entry is
+// committed and other members may apply it.
 func (f *fsm) stopAt(entry *raft.Log, ours *batch, err error) {
 	f.broken = true
 	f.fatal.fail(fmt.Sprintf("apply entry %d of term %d", entry.Index, entry.Term), err)
 	if ours != nil {
 		ours.fail(ErrUnknownOutcome)
+		f.proposer.release(ours)
+	}
+}
+
+// skipStale skips an entry that was proposed before a restore from a backup, because its commands
+// refer to the replaced state. If ours, the entry's batch, is not nil, its callers get err.
+func (f *fsm) skipStale(entry *raft.Log, ours *batch, err error) {
+	f.logger.Warn("skipping an entry proposed before the restore",
+		"index", entry.Index, "term", entry.Term)
+	f.metrics.passedOver.Inc()
+	if ours != nil {
+		ours.fail(err)
 		f.proposer.release(ours)
 	}
 }
@@ -183,7 +213,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 func (f *fsm) Restore(stream io.ReadCloser) error {
 	defer stream.Close()
 
-	// The snapshot is already in a file, so the stream is not read.
+	// f.snapshots has already saved the snapshot in a file, so the stream is not read.
 	received := f.snapshots.take()
 	if received == nil {
 		return errors.New("restore: no state has been received")
@@ -238,15 +268,4 @@ func (f *fsm) install(received *image) error {
 
 	f.replica.replace(machine, position)
 	return nil
-}
-
-// skipStale skips an entry that was proposed before a restore, and fails its proposals.
-func (f *fsm) skipStale(entry *raft.Log, ours *batch, err error) {
-	f.logger.Warn("skipping an entry proposed before the restore",
-		"index", entry.Index, "term", entry.Term)
-	f.metrics.passedOver.Inc()
-	if ours != nil {
-		ours.fail(err)
-		f.proposer.release(ours)
-	}
 }

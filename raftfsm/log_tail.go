@@ -25,7 +25,14 @@ const (
 
 // logTail holds the end of a leader's log in memory and writes it to disk in the background.
 // raft replicates an entry only after the log store has accepted it, so accepting it early lets
-// the leader and the followers write it in parallel. See ADR 13.
+// the leader and the followers write it in parallel. See ADR 13 in docs/adr.
+//
+// On every member, the tail also caches the most recently written entries:
+//
+//	           +-------------------+-----------------------+
+//	evicted <- | written (a cache) | unwritten (only here) | <- tryAppend
+//	           +-------------------+-----------------------+
+//	                               ^ writeLoop moves this boundary to the right
 //
 // The hazard is that raft counts the leader toward the quorum as soon as the log store accepts
 // an entry. raft can thus report an entry as committed while only a minority has it on disk,
@@ -44,8 +51,10 @@ const (
 // raft's internal entries, including configuration changes, take effect without passing these
 // checks, and are written before raftLog.StoreLogs returns.
 type logTail struct {
-	write func([]*raft.Log) error // may be retried after store.ErrNoSpace
-	stop  chan struct{}           // closed at shutdown, to stop waiting for free space
+	// write writes entries durably. It waits for free space for a while before it returns
+	// store.ErrNoSpace, so it can be retried without a delay.
+	write func([]*raft.Log) error
+	stop  chan struct{} // closed at shutdown, to stop waiting for free space
 
 	mu sync.Mutex // guards the fields below
 
@@ -57,13 +66,14 @@ type logTail struct {
 	writtenBytes   int // total size of the written entries
 
 	// Invariant: while there are unwritten entries and err is nil, exactly one goroutine
-	// executes run.
+	// executes writeLoop.
 	running bool          // whether that goroutine exists
 	err     error         // permanent write error; no further write is attempted
 	noSpace error         // set while a write is being retried because the disk is full
 	changed chan struct{} // closed and replaced after each write attempt
 }
 
+// newLogTail returns an empty tail. It has a goroutine only while there are entries to write.
 func newLogTail(write func([]*raft.Log) error, stop chan struct{}) *logTail {
 	return &logTail{write: write, stop: stop, changed: make(chan struct{})}
 }
@@ -80,7 +90,8 @@ func (t *logTail) stopped() bool {
 
 // tryAppend appends logs, which must follow the existing entries, and starts writing them in
 // the background. It returns false and appends nothing if the tail is full or the last write
-// failed.
+// failed. The caller must then wait for the unwritten entries, write logs itself, and pass them
+// to addWritten.
 func (t *logTail) tryAppend(logs []*raft.Log) bool {
 	size := sizeOf(logs)
 	t.mu.Lock()
@@ -97,13 +108,14 @@ func (t *logTail) tryAppend(logs []*raft.Log) bool {
 	t.unwrittenBytes += size
 	if !t.running {
 		t.running = true
-		go t.run()
+		go t.writeLoop()
 	}
 	return true
 }
 
-// run writes entries until all are on disk or a write fails permanently.
-func (t *logTail) run() {
+// writeLoop writes entries until all are on disk or a write fails permanently. It retries on a
+// full disk until shutdown, because raft already considers the entries stored.
+func (t *logTail) writeLoop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -120,13 +132,14 @@ func (t *logTail) run() {
 			size := sizeOf(logs)
 			t.unwritten -= len(logs)
 			t.unwrittenBytes -= size
-			t.retain(size)
+			t.accountWritten(size)
 		case errors.Is(err, store.ErrNoSpace) && !t.stopped():
 			t.noSpace = err
 		default:
 			t.err = err
 		}
 
+		// Wake the callers of waitWritten.
 		close(t.changed)
 		t.changed = make(chan struct{})
 	}
@@ -139,11 +152,11 @@ func (t *logTail) addWritten(logs []*raft.Log) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.add(logs)
-	t.retain(sizeOf(logs))
+	t.accountWritten(sizeOf(logs))
 }
 
 // add appends logs to the entries in memory, or replaces those if logs do not continue them.
-// The caller must hold t.mu.
+// Only addWritten passes such logs, so no unwritten entry is lost. The caller must hold t.mu.
 func (t *logTail) add(logs []*raft.Log) {
 	if len(t.entries) > 0 {
 		last := t.entries[len(t.entries)-1]
@@ -160,9 +173,9 @@ func (t *logTail) unwrittenEntries() []*raft.Log {
 	return t.entries[len(t.entries)-t.unwritten:]
 }
 
-// retain accounts for size bytes of newly written entries, and evicts the oldest written
+// accountWritten counts size bytes of newly written entries, and evicts the oldest written
 // entries that exceed the limits. The caller must hold t.mu.
-func (t *logTail) retain(size int) {
+func (t *logTail) accountWritten(size int) {
 	t.writtenBytes += size
 
 	for written := len(t.entries) - t.unwritten; written > 0; written-- {
@@ -175,7 +188,8 @@ func (t *logTail) retain(size int) {
 	}
 }
 
-// dropWritten evicts all written entries from memory.
+// dropWritten evicts all written entries from memory. It is called before entries are deleted
+// from the log, so that get cannot return a deleted entry.
 func (t *logTail) dropWritten() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
