@@ -1,19 +1,31 @@
 package store
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"sort"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
 )
+
+// This file writes a checkpoint, the state machine's changes since the previous one, to the state
+// file. The package comment lists the file's buckets. A commit has these steps:
+//
+//  1. Stage the values that may be large: write them under keys that the old state does not use.
+//  2. Write the other changes: to live tasks (commit_tasks.go), to the history of finished tasks
+//     (commit_history.go), and to records, which hold the rest of the state, such as queues.
+//  3. Trim the history: delete some of the finished tasks that are no longer retained.
+//  4. Write the position of the last log entry that the checkpoint includes.
+//
+// Usually all steps share one bbolt transaction. But bbolt holds a transaction's changed pages in
+// memory, so a large checkpoint stages values in earlier transactions, and leaves deletions to
+// later ones. Meanwhile, the file lists those keys as garbage: present, but not part of the state.
+// A crash at any point therefore leaves either the old or the new state. To sweep is to delete
+// the garbage; see garbage.go.
 
 // Commit writes a checkpoint and its log position to the state file atomically and durably. Its
 // memory is bounded by Options.TransactionBytes, however many large values the checkpoint moves
@@ -58,8 +70,8 @@ func (s *Store) Commit(cp *task.Checkpoint, position Position) error {
 	return nil
 }
 
-// write runs the checkpoint's transaction under the watchdog. It returns the trims that remain
-// for later commits.
+// write calls transact under the watchdog, which detects a hung disk, and converts a panic on a
+// damaged page into ErrCorrupt. It returns the history trims that remain for later commits.
 func (s *Store) write(
 	db *bbolt.DB, cp *task.Checkpoint, position Position,
 ) (left trims, err error) {
@@ -99,7 +111,8 @@ func (s *Store) transact(
 		return disk.NoSpace(w.tx.Commit())
 	})
 
-	// A success can leave old keys behind as garbage, and a full disk new ones.
+	// A successful commit leaves garbage if it has postponed deletions. One that found the disk
+	// full leaves garbage if it had already committed some staged keys.
 	hasOldKeys := err == nil && len(w.discarded) > 0
 	hasNewKeys := errors.Is(err, ErrNoSpace) && w.split
 	if hasOldKeys || hasNewKeys {
@@ -124,10 +137,10 @@ func (s *Store) sweep(db *bbolt.DB, progress func()) error {
 
 // scratch holds buffers that are reused between commits. It is guarded by Store.commit.
 type scratch struct {
-	arena     arena
-	live      liveTasks
-	tasks     []chunkTask
-	locations []location
+	arena     arena       // memory for the values of the current transaction
+	live      liveTasks   // stored values of the tasks that the checkpoint changes
+	tasks     []chunkTask // finished tasks that are being encoded for the history
+	locations []location  // where those tasks were written, for the history's index by ID
 }
 
 // scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed
@@ -157,15 +170,16 @@ func (s *scratch) reset() {
 type writer struct {
 	*scratch
 	logger  *slog.Logger
-	changed *changedKeys // collects changed keys for a running vacuum; may be nil
+	changed *changedKeys // keys that a running Store.Vacuum must copy again; may be nil
 
 	// progress restarts the watchdog's timer, because a checkpoint of millions of tasks takes
 	// longer than the timeout. It is nil if the write is not watched, as in moveImage.
 	progress func()
 
-	// The current transaction and its tables, set by begin.
+	// The current transaction and its tables, set by begin. A table is a bucket that keeps its
+	// digest, the count and hash of its contents, up to date.
 	tx            *bbolt.Tx
-	cost          txCost
+	cost          txCost   // estimated memory of tx
 	tables        []*table // all open tables, including those below
 	task          *table
 	payload       *table
@@ -178,11 +192,11 @@ type writer struct {
 	lastTask    task.ID // largest ID in the task bucket before this checkpoint
 	hasPayloads bool    // whether the payload bucket had any keys before this transaction
 
-	historyAdded int                   // chunks and tombstones that this checkpoint has written
-	copies       map[task.ID]taskValue // payloads of the tasks with a PayloadFrom
+	historyAdded int                   // history keys written so far; see trimBudget
+	copies       map[task.ID]taskValue // payloads that stageCopy has read, by the receiving task
 
 	staged    garbage // new keys, which are garbage until the position is written
-	split     bool    // some of them are in an earlier transaction
+	split     bool    // whether staging has filled a transaction and started another
 	discarded garbage // keys to delete after the position is written
 }
 
@@ -191,6 +205,7 @@ type writer struct {
 // half empty.
 const appendFill = 0.95
 
+// newWriter returns a writer that uses the store's buffers. The caller must hold s.commit.
 func (s *Store) newWriter(progress func()) *writer {
 	return &writer{
 		scratch:  &s.scratch,
@@ -255,12 +270,13 @@ func (w *writer) begin(db *bbolt.DB) (err error) {
 	firstPayload, _ := w.payload.Cursor().First()
 	w.hasPayloads = firstPayload != nil
 
+	// Values that were read in an earlier transaction are no longer valid.
 	w.live.read(w.task.Cursor(), w.live.changes, w.lastTask)
 	return nil
 }
 
-// table opens a bucket for writing. It creates the bucket of a kind after lastBaseKind on first
-// use.
+// table opens a bucket for writing, once per transaction. It creates a missing bucket, because
+// those of newer record kinds exist only after their first use; see lastBaseKind.
 func (w *writer) table(name string) (*table, error) {
 	for _, open := range w.tables {
 		if open.name == name {
@@ -301,7 +317,8 @@ func (w *writer) finish(position Position) error {
 	return putPosition(w.tx.Bucket([]byte(bucketMeta)), &w.arena, position)
 }
 
-// putDigests writes the digests of the changed buckets.
+// putDigests writes the digests of the changed buckets. Opening the file compares them with the
+// buckets' contents, to detect a missing or stale value.
 func (w *writer) putDigests() error {
 	meta := w.tx.Bucket([]byte(bucketMeta))
 	for _, t := range w.tables {
@@ -316,9 +333,21 @@ func (w *writer) putDigests() error {
 	return nil
 }
 
-// checkpoint writes everything in cp except its trims. It first stages the large values under
-// new keys. These include the history, which copies payloads from live tasks that writeTasks
-// then deletes.
+// progressEvery is the number of records between calls of writer.progress.
+const progressEvery = 1024
+
+// step reports progress periodically. It is called before the i-th record of a loop. It
+// deliberately does not yield the processor: a slower checkpoint would fall behind, and all
+// writes would then have to wait for it.
+func (w *writer) step(i int) {
+	if i%progressEvery == 0 && w.progress != nil {
+		w.progress()
+	}
+}
+
+// checkpoint writes everything in cp except its history trims. The order matters in two ways:
+// staging precedes all other writes (see writer), and stageHistory copies the payloads of
+// finished tasks before writeTasks deletes them.
 func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	w.live.read(w.task.Cursor(), cp.Tasks, w.lastTask)
 	if err := w.stageHistory(cp.History); err != nil {
@@ -344,76 +373,8 @@ func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	return w.writeTasks(cp.Tasks)
 }
 
-// stagePayloads stages the payloads that go in the payload bucket, for the tasks that are not
-// on disk yet.
-func (w *writer) stagePayloads(changes []task.TaskChange) error {
-	for i := range changes {
-		change := &changes[i]
-
-		var err error
-		switch {
-		case change.PayloadFrom != 0:
-			err = w.stageCopy(change)
-		case len(change.Payload) > inlinePayload && w.live.at(i) == nil:
-			err = w.stagePayload(change.ID, change.Payload)
-		}
-		if err != nil {
-			return fmt.Errorf("task %s: %w", change.ID, err)
-		}
-	}
-	return nil
-}
-
-// stagePayload stages one value of the payload bucket.
-func (w *writer) stagePayload(id task.ID, payload []byte) error {
-	key := taskKey(id)
-	framed := frame(&w.arena, key[:], payload)
-	return w.stage(w.payload, key[:], framed)
-}
-
-// stageCopy reads the payload that a new task takes from another, before writeTasks changes
-// that task. It stages a large payload.
-func (w *writer) stageCopy(change *task.TaskChange) error {
-	payload, crc, err := w.copiedPayload(change.ID, change.PayloadFrom)
-	if err != nil {
-		return err
-	}
-
-	value := taskValue{
-		payloadLen: len(payload),
-		payloadCRC: crc,
-		outside:    len(payload) > inlinePayload,
-	}
-	if !value.outside {
-		value.payload = bytes.Clone(payload) // the transaction may end before writeTasks
-	}
-	if w.copies == nil {
-		w.copies = map[task.ID]taskValue{}
-	}
-	w.copies[change.ID] = value
-
-	if value.outside {
-		return w.stagePayload(change.ID, payload)
-	}
-	return nil
-}
-
-// copiedPayload returns the payload of the live task from, and its checksum as a payload of the
-// task id. If the stored checksum is wrong, so is the returned one: damage neither fails the
-// commit nor passes as valid data.
-func (w *writer) copiedPayload(id, from task.ID) (payload []byte, crc uint32, err error) {
-	source := taskKey(from)
-	payload, stored, err := w.storedPayload(from, source[:])
-	if err != nil {
-		return nil, 0, err
-	}
-	damage := stored ^ checksum(source[:], payload) // 0 if the payload is intact
-
-	key := taskKey(id)
-	return payload, checksum(key[:], payload) ^ damage, nil
-}
-
-// stageRecords stages the new journal values and parent outcomes, and returns the other records.
+// stageRecords stages the records that may be large and are not on disk yet. It returns the other
+// records, for writeRecords.
 func (w *writer) stageRecords(records []task.Record) (rest []task.Record, err error) {
 	if !slices.ContainsFunc(records, mayBeLarge) {
 		return records, nil
@@ -444,7 +405,8 @@ func (w *writer) stageRecords(records []task.Record) (rest []task.Record, err er
 	return rest, nil
 }
 
-// mayBeLarge reports whether a record writes a journal value or a parent's outcome.
+// mayBeLarge reports whether a record writes user data that may be large: a value in a task's
+// journal of steps, or the outcome of a task that others depend on.
 func mayBeLarge(r task.Record) bool {
 	return r.Value != nil && (r.Kind == task.KindJournalValue || r.Kind == task.KindParent)
 }
@@ -481,208 +443,4 @@ func recordKey(kind task.Kind, key []byte) []byte {
 	b := make([]byte, 0, 1+len(key))
 	b = append(b, byte(kind))
 	return append(b, key...)
-}
-
-// taskID is the inverse of taskKey.
-func taskID(key []byte) task.ID { return task.ID(binary.BigEndian.Uint64(key)) }
-
-// progressEvery is the number of records between calls of writer.progress.
-const progressEvery = 1024
-
-// step reports progress periodically. It is called before the i-th record of a loop. It
-// deliberately does not yield the processor: a slower checkpoint would fall behind, and all
-// writes would then have to wait for it.
-func (w *writer) step(i int) {
-	if i%progressEvery == 0 && w.progress != nil {
-		w.progress()
-	}
-}
-
-// writeTasks writes the changes to live tasks. A task without a record is deleted.
-func (w *writer) writeTasks(changes []task.TaskChange) error {
-	for i := range changes {
-		w.step(i)
-		change := &changes[i]
-		key := taskKey(change.ID)
-		old := w.live.at(i)
-
-		var err error
-		switch {
-		case change.Record == nil:
-			err = w.deleteTask(change.ID, key[:], old)
-		case change.KeepPayload:
-			err = w.updateTask(key[:], old, change.Record)
-		case change.PayloadFrom != 0:
-			encoded := encodeTaskValue(&w.arena, key[:], change.Record, w.copies[change.ID])
-			err = w.task.put(key[:], old, encoded)
-		default:
-			err = w.putTask(change, key[:], old)
-		}
-		if err != nil {
-			return fmt.Errorf("task %s: %w", change.ID, err)
-		}
-	}
-	return nil
-}
-
-// putTask writes a task with its payload, unless stagePayloads has written that.
-func (w *writer) putTask(change *task.TaskChange, key, old []byte) error {
-	payload := change.Payload
-	if len(payload) > maxPayload {
-		return fmt.Errorf("payload of %d bytes", len(payload))
-	}
-	value := taskValue{
-		payloadLen: len(payload),
-		payloadCRC: checksum(key, payload),
-		outside:    len(payload) > inlinePayload,
-	}
-
-	var err error
-	switch {
-	case !value.outside:
-		// A small payload is stored with its task, and may replace a large one.
-		value.payload = payload
-		err = w.discard(w.payload, key, w.oldPayload(change.ID, key))
-	case old != nil:
-		// The task is already on disk, so its payload could not be staged.
-		framed := frame(&w.arena, key, payload)
-		err = w.payload.put(key, w.oldPayload(change.ID, key), framed)
-	}
-	if err != nil {
-		return err
-	}
-
-	return w.task.put(key, old, encodeTaskValue(&w.arena, key, change.Record, value))
-}
-
-// updateTask writes a task's record and keeps the payload that is on disk, with its checksum.
-func (w *writer) updateTask(key, old, record []byte) error {
-	value, err := decodeStoredTask(key, old)
-	if err != nil {
-		return err
-	}
-	return w.task.put(key, old, encodeTaskValue(&w.arena, key, record, value))
-}
-
-// deleteTask deletes a live task and its payload.
-func (w *writer) deleteTask(id task.ID, key, old []byte) error {
-	if err := w.discard(w.payload, key, w.oldPayload(id, key)); err != nil {
-		return err
-	}
-	return w.task.remove(key, old)
-}
-
-// oldPayload returns the value of a task in the payload bucket, or nil. It skips the lookup if
-// the task cannot have one.
-func (w *writer) oldPayload(id task.ID, key []byte) []byte {
-	if !w.hasPayloads || id > w.lastTask {
-		return nil
-	}
-	return w.payload.get(key)
-}
-
-// decodeStoredTask decodes the value of a live task that must exist. It returns ErrCorrupt if b
-// is nil.
-func decodeStoredTask(key, b []byte) (taskValue, error) {
-	if b == nil {
-		return taskValue{}, corrupt(bucketTask, key,
-			"the task is missing, but its stored payload is needed")
-	}
-	return decodeTaskValue(key, b)
-}
-
-// storedPayload returns the payload of a live task and its stored checksum, without verifying
-// the payload.
-func (w *writer) storedPayload(id task.ID, key []byte) (payload []byte, crc uint32, err error) {
-	value, err := decodeStoredTask(key, w.live.find(id))
-	if err != nil {
-		return nil, 0, err
-	}
-	if !value.outside {
-		return value.payload, value.payloadCRC, nil
-	}
-
-	framed := w.payload.get(key)
-	if len(framed) != crcSize+value.payloadLen {
-		return nil, 0, corrupt(bucketPayload, key, "payload is missing or has the wrong size")
-	}
-	return framed[crcSize:], value.payloadCRC, nil
-}
-
-// liveTasks holds the stored values of the tasks that a checkpoint changes, read in one cursor
-// pass before any task is written. Separate lookups for each task's payload and digest would
-// take a quarter of the commit time.
-//
-// Invariant: the values point into the current transaction. writer.begin therefore reads them
-// again.
-type liveTasks struct {
-	changes []task.TaskChange
-	values  [][]byte // parallel to a prefix of changes; nil or absent if the task is not on disk
-	next    int      // index at which find expects the next task
-}
-
-// maxSteps is the number of keys to skip with a cursor before a seek becomes cheaper.
-const maxSteps = 16
-
-// read loads the stored values for changes, which must be sorted by ID. It stops after last,
-// the largest ID on disk.
-func (l *liveTasks) read(cursor *bbolt.Cursor, changes []task.TaskChange, last task.ID) {
-	l.changes = changes
-	l.values = slices.Grow(l.values[:0], len(changes))
-	l.next = 0
-
-	var key, value []byte // at the cursor; a nil key calls for a seek
-	for i := range changes {
-		if changes[i].ID > last {
-			return
-		}
-		wanted := taskKey(changes[i].ID)
-
-		// Changed tasks are often neighbors, so try a few steps before seeking.
-		for steps := 0; key != nil && bytes.Compare(key, wanted[:]) < 0; steps++ {
-			if steps == maxSteps {
-				key = nil
-				break
-			}
-			key, value = cursor.Next()
-		}
-		if key == nil {
-			key, value = cursor.Seek(wanted[:])
-		}
-
-		if bytes.Equal(key, wanted[:]) {
-			l.values = append(l.values, value)
-		} else {
-			l.values = append(l.values, nil)
-		}
-	}
-}
-
-// at returns the stored value for the i-th change, or nil if the task is not on disk.
-func (l *liveTasks) at(i int) []byte {
-	if i >= len(l.values) {
-		return nil
-	}
-	return l.values[i]
-}
-
-// find returns the stored value of a changed task, or nil. It first tries the position after
-// the previous match, because tasks finish roughly in ID order.
-func (l *liveTasks) find(id task.ID) []byte {
-	i := l.next
-	if i >= len(l.values) || l.changes[i].ID != id {
-		i = sort.Search(len(l.values), func(i int) bool { return l.changes[i].ID >= id })
-		if i == len(l.values) || l.changes[i].ID != id {
-			return nil
-		}
-	}
-	l.next = i + 1
-	return l.values[i]
-}
-
-// reset drops the values, which are valid only during their transaction.
-func (l *liveTasks) reset() {
-	clear(l.values)
-	l.changes = nil
-	l.values = l.values[:0]
 }

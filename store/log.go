@@ -2,10 +2,8 @@ package store
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"sync"
 	"time"
 
@@ -19,9 +17,16 @@ import (
 )
 
 // LogStore stores the Raft log, terms and votes. It implements raft.LogStore and
-// raft.StableStore. Terms and votes are in a raft-boltdb file, and entries are in the same file
-// or in segments; see LogKind. LogStore checksums every entry and value, runs writes under the
-// watchdog, and tracks the size of the log.
+// raft.StableStore, and is safe for concurrent use.
+//
+// Terms and votes are in raft.db, a raft-boltdb file (log_values.go). The entries are in one of
+// two places, depending on the LogKind, and the methods in this file choose between them:
+//
+//   - With LogWAL, each entry is a record in an append-only segment file (log_segments.go).
+//   - With LogBolt, each entry is split into pieces, which are values in raft.db (log_pieces.go).
+//
+// Either way, every entry and value has a checksum, and writes are timed by a disk.Watchdog, which
+// detects a hung disk. Vacuum returns the space of deleted entries to the file system.
 //
 // Invariant: once failed is set, no further entry or value is written. After a failed fsync, a
 // later one could succeed although the earlier data is lost.
@@ -29,15 +34,17 @@ type LogStore struct {
 	options    Options
 	dir        Dir
 	metrics    *logMetrics
-	boltLogger boltErrorLogger // logger of bolt; used with writeMu held
+	boltLogger boltErrorLogger // stops the watchdog when bbolt logs an error; used under writeMu
 
 	// writeMu serializes writes, so that the watchdog never counts the time spent waiting for
 	// another write. It guards the next four fields.
 	writeMu sync.Mutex
 	pieces  []raft.Log          // buffer reused by storePieces
 	failed  error               // fatal write error, returned by all later writes
-	conf    map[string]struct{} // keys in the conf bucket
-	rewound uint64              // lowest index written or truncated since a vacuum reset it
+	conf    map[string]struct{} // keys in bucketConf, which raft-boltdb cannot list
+	// rewound is the lowest index that was written or truncated since a running vacuum last
+	// checked. The vacuum's copy of raft.db is out of date from that index on.
+	rewound uint64
 
 	// fileMu guards bolt, which is replaced under both writeMu and fileMu, so either lock is
 	// sufficient to read it. Writes use writeMu, and everything else uses fileMu.
@@ -58,12 +65,12 @@ var (
 
 // The buckets of raft-boltdb.
 const (
-	bucketLogs = "logs"
-	bucketConf = "conf"
+	bucketLogs = "logs" // the pieces of entries
+	bucketConf = "conf" // the values of raft.StableStore: terms and votes
 )
 
 // OpenLog opens the log in a data directory, creating it if necessary. The directory must be
-// locked by an open Store.
+// locked by an open Store. If o.LogKind is set and the log is of the other kind, it is converted.
 //
 // OpenLog returns ErrCorrupt if the files are damaged or the entries have a gap.
 func OpenLog(o Options) (*LogStore, error) {
@@ -96,6 +103,7 @@ func openLog(o Options) (*LogStore, error) {
 		return nil, err
 	}
 
+	// The check of raft.db also fills l.sizes and l.conf, and finds out where the entries are.
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}
 	boltOptions := l.boltLogger.options(o.reserve())
 	bolt, err := openLogFile(l.dir.Log(), boltOptions, walk)
@@ -115,7 +123,9 @@ func openLog(o Options) (*LogStore, error) {
 	return l, nil
 }
 
-// openLogFile verifies the pages of an existing raft.db file and opens it.
+// openLogFile verifies the pages of an existing raft.db file, passing their contents to walk, and
+// opens it. The check comes first because raft-boltdb would silently recreate a missing bucket,
+// and the member would forget its entries or its vote.
 func openLogFile(
 	path string, options *bbolt.Options, walk *logWalk,
 ) (bolt *raftboltdb.BoltStore, err error) {
@@ -165,15 +175,17 @@ func (l *LogStore) closeFiles() (err error) {
 // Written returns the total time spent writing the log up to now, including a write in progress.
 func (l *LogStore) Written(now time.Time) time.Duration { return l.written.until(now) }
 
-// read calls fn with the bolt store, under fileMu and guard.
+// read calls fn with raft.db, and keeps a vacuum from replacing the file meanwhile. If a damaged
+// page makes bbolt panic, read returns ErrCorrupt.
 func (l *LogStore) read(fn func(*raftboltdb.BoltStore) error) error {
 	l.fileMu.RLock()
 	defer l.fileMu.RUnlock()
 	return guard(func() error { return fn(l.bolt) })
 }
 
-// change runs one write under writeMu and the watchdog. Any error other than ErrNoSpace
-// leaves the disk in an unknown state, so all later writes fail with the same error.
+// change runs the write fn under writeMu and the watchdog. op names the write in errors and
+// metrics. Any error other than ErrNoSpace leaves the disk in an unknown state, so all later
+// writes fail with the same error.
 func (l *LogStore) change(op string, fn func() error) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -184,9 +196,11 @@ func (l *LogStore) change(op string, fn func() error) error {
 	start := l.options.Now()
 	stopWatchdog := l.options.Watchdog.Start(op)
 	stop := l.boltLogger.stopOnError(stopWatchdog)
+
 	l.written.begin(time.Now())
 	err := disk.NoSpace(guard(fn))
 	l.written.end(time.Now())
+
 	stop()
 	elapsed := l.options.Now().Sub(start)
 	l.metrics.seconds.WithLabelValues(op).Observe(elapsed.Seconds())
@@ -203,7 +217,8 @@ func (l *LogStore) change(op string, fn func() error) error {
 // StoreLog writes an entry durably.
 func (l *LogStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs writes entries atomically and durably.
+// StoreLogs writes entries atomically and durably. After ErrNoSpace, the log is unchanged and the
+// call can be retried. Any other error is permanent.
 func (l *LogStore) StoreLogs(logs []*raft.Log) error {
 	return l.change("store_logs", func() error {
 		for _, log := range logs {
@@ -283,101 +298,39 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 }
 
 // FirstIndex returns the index of the oldest entry, or 0 if the log is empty.
-func (l *LogStore) FirstIndex() (n uint64, err error) {
+func (l *LogStore) FirstIndex() (uint64, error) {
 	if l.segments != nil {
 		return l.segments.First(), nil
 	}
-	err = l.read(func(b *raftboltdb.BoltStore) (err error) {
-		n, err = b.FirstIndex()
+
+	var piece uint64
+	err := l.read(func(b *raftboltdb.BoltStore) (err error) {
+		piece, err = b.FirstIndex()
 		return err
 	})
-	return n >> pieceBits, err
+	return entryOfPiece(piece), err
 }
 
 // LastIndex returns the index of the newest entry, or 0 if the log is empty.
-func (l *LogStore) LastIndex() (n uint64, err error) {
+func (l *LogStore) LastIndex() (uint64, error) {
 	if l.segments != nil {
 		return l.segments.Last(), nil
 	}
-	err = l.read(func(b *raftboltdb.BoltStore) (err error) {
-		n, err = b.LastIndex()
+
+	var piece uint64
+	err := l.read(func(b *raftboltdb.BoltStore) (err error) {
+		piece, err = b.LastIndex()
 		return err
 	})
-	return n >> pieceBits, err
+	return entryOfPiece(piece), err
 }
 
-// The seal is a trailer that sealLog appends to an entry's extensions. Both numbers are big-endian:
-//
-//	| extensions | data size (4 bytes) | checksum (4 bytes) |
-const (
-	sealChecksumOffset = 4
-	sealSize           = sealChecksumOffset + crcSize
-)
+// entryOfPiece returns the index of the entry to which a piece belongs; see pieceIndex.
+func entryOfPiece(piece uint64) uint64 { return piece >> pieceBits }
 
 // maxLogData is the size limit of an entry's data in bytes, which follows from the maximum
 // number of pieces.
 const maxLogData = pieceSize << pieceBits
-
-// sealLog returns a copy of log with its data size and checksum appended to its extensions.
-// GetLog removes them again, so they are never sent to other members.
-func sealLog(log *raft.Log) raft.Log {
-	b := make([]byte, 0, len(log.Extensions)+sealSize)
-	b = append(b, log.Extensions...)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(log.Data)))
-	b = binary.BigEndian.AppendUint32(b, logChecksum(log))
-
-	sealed := *log
-	sealed.Extensions = b
-	return sealed
-}
-
-// sealedSize returns the data size of a whole entry, given its first piece.
-func sealedSize(log *raft.Log) (int, error) {
-	sealStart := len(log.Extensions) - sealSize
-	if sealStart < 0 {
-		return 0, fmt.Errorf("%w: no checksum", ErrCorrupt)
-	}
-	size := binary.BigEndian.Uint32(log.Extensions[sealStart:])
-	if size > maxLogData {
-		return 0, fmt.Errorf("%w: size is out of bounds", ErrCorrupt)
-	}
-	return int(size), nil
-}
-
-// unsealLog verifies a reassembled entry and removes the trailer that sealLog added.
-func unsealLog(index uint64, log *raft.Log) error {
-	size, err := sealedSize(log)
-	if err != nil {
-		return err
-	}
-
-	sealStart := len(log.Extensions) - sealSize
-	sum := binary.BigEndian.Uint32(log.Extensions[sealStart+sealChecksumOffset:])
-	log.Extensions = log.Extensions[:sealStart:sealStart]
-	if sealStart == 0 {
-		log.Extensions = nil
-	}
-
-	if log.Index != index || size != len(log.Data) || sum != logChecksum(log) {
-		return fmt.Errorf("%w: checksum doesn't match", ErrCorrupt)
-	}
-	return nil
-}
-
-// logChecksum returns the CRC-32C of all fields of an entry.
-func logChecksum(log *raft.Log) uint32 {
-	var head [8 + 8 + 8 + 4 + 8 + 1]byte
-	binary.BigEndian.PutUint64(head[:], log.Index)
-	binary.BigEndian.PutUint64(head[8:], log.Term)
-	binary.BigEndian.PutUint64(head[16:], uint64(log.AppendedAt.Unix())) // UnixNano could overflow
-	binary.BigEndian.PutUint32(head[24:], uint32(log.AppendedAt.Nanosecond()))
-	binary.BigEndian.PutUint64(head[28:], uint64(len(log.Data)))
-	head[36] = byte(log.Type)
-
-	sum := crc32.Update(0, castagnoli, head[:])
-	sum = crc32.Update(sum, castagnoli, log.Data)
-	return crc32.Update(sum, castagnoli, log.Extensions)
-}
 
 // logOverhead is the approximate size of an entry on disk in bytes, excluding its data and
 // extensions.
