@@ -34,14 +34,20 @@ func dialAsOtherCluster(t *testing.T, address string) {
 	}()
 }
 
+// activateGuard dials a server as another cluster, and waits until the server reports it. A server rejects a dial before it records it.
+func activateGuard(t *testing.T, s *booted) {
+	t.Helper()
+	dialAsOtherCluster(t, s.Raft)
+	awaitFinding(t, s.API, "members of another cluster keep dialing it", "")
+}
+
 func TestRestoreWhileAnotherClusterDials(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := started(t, "server", "--data-dir", filepath.Join(dir, "data"), "--bootstrap-expect", "1")
 	t.Cleanup(func() { s.stop() })
 	mustRun(t, s.API, "enqueue", "mail")
-	dialAsOtherCluster(t, s.Raft)
-	awaitFinding(t, s.API, "members of another cluster keep dialing it", "")
+	activateGuard(t, s)
 	for end := time.Now().Add(waitTimeout); ; { // a stalled process may see a gap between the dials
 		code, _, stderr := run(t, s.API, "queue", "list", "--call-timeout", "1s")
 		if code == cli.ExitUnavailable && strings.Contains(stderr, "another cluster") {
@@ -69,7 +75,7 @@ func TestBackupSkipsASecondClusterAmongSeveralAddresses(t *testing.T) {
 	guarded := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "guarded", "--bootstrap-expect", "1")
 	t.Cleanup(func() { guarded.stop() })
 	original := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "original", "--bootstrap-expect", "1")
-	dialAsOtherCluster(t, guarded.Raft)
+	activateGuard(t, guarded)
 	both := guarded.API + "," + original.API
 	saved := mustRun(t, both, "backup", "save", "--to", t.TempDir(), "-o", "json")
 	if !strings.Contains(saved, `"original"`) {
@@ -151,7 +157,7 @@ func TestDoctorExaminesTheOriginalCluster(t *testing.T) {
 	defer first.stop()
 	second := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n2", "--join", first.API)
 	defer second.stop()
-	dialAsOtherCluster(t, guarded.Raft)
+	activateGuard(t, guarded)
 	_, report, _ := run(t, guarded.API+","+first.API, "doctor", "-o", "json")
 	for text, want := range map[string]bool{
 		"keep dialing it":             true,
