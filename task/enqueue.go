@@ -1,19 +1,20 @@
 package task
 
-import (
-	"hash/crc32"
-	"math"
-	"slices"
-)
+import "slices"
 
-// This file creates tasks. Enqueue.apply deduplicates a retried request, acceptFor decides whether
-// each task may be created, and create builds it. Schedules, workflows, batches and durable steps
-// also create their tasks through acceptFor.
+// This file creates tasks, in three steps:
 //
-// "A task in memory" in doc.go defines slot, record, shape, extra and cold.
-
-// castagnoli is the table of CRC-32C, the checksum of payloads and journal values.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+//  1. Enqueue.apply recognizes a retried request, and returns the response that it recorded for the
+//     producer (the client that sent it; see producer.go).
+//  2. acceptFor decides whether each task may be created, given its queue, its batch, the parents
+//     that it depends on and its unique key. Refusing one task does not affect the others.
+//  3. create builds the task's record and puts it in its first state. It cannot fail, so a partly
+//     built task never has to be undone.
+//
+// Schedules, workflows, batches and durable steps create their tasks from step 2.
+//
+// "A task in memory" in doc.go defines slot, record, shape, extra and cold. docs/glossary.md
+// defines the terms that users see, and level.go explains the comparisons with m.level.
 
 // Enqueue implements Command.
 
@@ -36,6 +37,8 @@ func (c *Enqueue) needs(w *needWalk) {
 	}
 }
 
+// isPredictable reports whether every task is certain to be accepted. Offline recovery then knows
+// how many IDs to consume if it skips the command; see Machine.Skip.
 func (c *Enqueue) isPredictable(m *Machine) bool {
 	for i := range c.Tasks {
 		if !m.alwaysAccepts(&c.Tasks[i]) {
@@ -45,9 +48,11 @@ func (c *Enqueue) isPredictable(m *Machine) bool {
 	return c.Producer == 0 || m.producers[c.Producer] != nil
 }
 
-// apply accepts or refuses each task of a command, once per (producer, sequence, part). If any
-// parent must be resolved again, the whole command is refused before a task is created or a
-// response is recorded.
+// apply accepts or refuses each task of a command, once per (producer, sequence, part).
+//
+// The machine cannot read the history, so the proposer looks up the parents that have finished. If
+// that lookup is out of date, the whole command is refused with ResolveAgain. No task is created
+// and no response is recorded, so that it can be proposed again.
 func (c *Enqueue) apply(m *Machine) Result {
 	var sender *producer
 	if c.Producer != 0 {
@@ -82,6 +87,7 @@ func (c *Enqueue) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
+// acceptAll calls accept for each task, and returns the responses in the same order.
 func (m *Machine) acceptAll(tasks []NewTask) []Item {
 	items := make([]Item, len(tasks))
 	for i := range tasks {
@@ -145,12 +151,15 @@ func (m *Machine) acceptFor(task *NewTask, by source) Item {
 	return m.create(queue, task, key, &deps, by)
 }
 
-// resolveUniqueKey applies a new task's unique mode, which may debounce or cancel the key's current
-// holder. It returns true if the task can be created: the key is available and the queue has space.
-// Otherwise it returns the response for the task.
+// resolveUniqueKey applies a new task's UniqueMode, which may debounce or cancel the holder, the
+// task that has the key now. waits lists the parents that the new task will wait for.
+//
+// If free is true, the task can be created: the key is available and the queue has space. Otherwise
+// resp is the response for the task.
 func (m *Machine) resolveUniqueKey(
 	queue *queue, key uniqueKey, task *NewTask, waits []ID,
 ) (resp Item, free bool) {
+	// A holder that an unfinished purge or cancellation covers counts as removed, so remove it now.
 	m.sweepHolder(key, waits)
 	if task.UniqueMode == UniqueDebounce {
 		resp, done := m.debounce(queue, key, task)
@@ -159,11 +168,13 @@ func (m *Machine) resolveUniqueKey(
 		}
 	}
 
+	// A key can stay taken for a window after its task has ended. That must not prevent an explicit
+	// retry of the same task.
 	resp, holderSlot, free := m.claim(key, task.UniqueMode)
 	if !free && !m.isRerun(key, task) {
 		return resp, false
 	}
-	if holderSlot == 0 {
+	if holderSlot == 0 { // no live task has to give up the key
 		if !queue.admits(len(task.Payload), nil) {
 			return Item{Code: QueueFull}, false
 		}
@@ -192,7 +203,8 @@ func (m *Machine) resolveUniqueKey(
 	return Item{}, true
 }
 
-// create creates a task that has passed all admission checks.
+// create creates a task that has passed all admission checks, and returns its ID and first state.
+// key is ignored unless the task has a unique key.
 func (m *Machine) create(
 	queue *queue, task *NewTask, key uniqueKey, deps *resolvedParents, by source,
 ) Item {
@@ -210,8 +222,8 @@ func (m *Machine) create(
 	m.applyLimits(rec, &shape, task, &queue.settings)
 	m.takePayload(rec, task.Payload)
 	if deps.notNeeded != 0 {
-		// The task requires the failure of a parent that has completed. It stays blocked until that
-		// parent's cascade reaches it.
+		// The task was to run only if a parent failed, but that parent has completed. It starts
+		// blocked, and is cancelled when that parent's children are notified; see cascade.
 		deps.waits = append(deps.waits, deps.notNeeded)
 	}
 	hasDependencies := len(deps.waits) > 0 || len(deps.parents) > 0
@@ -244,8 +256,9 @@ func (m *Machine) create(
 	return Item{ID: rec.id, State: rec.state}
 }
 
-// initCold stores a new task's cold fields, and returns the number under which its dispatch keys
-// are interned. The flags let later code ask about these fields without decoding them.
+// initCold stores a new task's cold fields, and sets the flags that let later code ask about them
+// without decoding them. It returns the interned number of the task's dispatch keys, the fields
+// that decide when and where it may run (dispatch_keys.go).
 func (m *Machine) initCold(
 	rec *record, task *NewTask, deps *resolvedParents, by source,
 ) (keys uint32) {
@@ -255,6 +268,7 @@ func (m *Machine) initCold(
 		rec.flags |= flagOrdered
 	}
 	if task.Batch != 0 && task.AddedBy.ID != 0 {
+		// If a schedule created the batch, a task that is added later belongs to the same run.
 		by.tick = m.tickOfAdder(task)
 	}
 	if by.tick.schedule != "" {
@@ -279,14 +293,16 @@ func (m *Machine) keepsOrder(task *NewTask) bool {
 
 // isPlain reports whether the task needs no cold fields.
 func (t *NewTask) isPlain() bool {
-	return t.presence()&^(hasRunAt|hasLimits|hasTimes) == 0 && t.callbackOf == 0
+	const notCold = hasRunAt | hasLimits | hasTimes // options that are stored elsewhere
+	return t.presence()&^notCold == 0 && t.callbackOf == 0
 }
 
-// setInitialState makes a new task blocked, scheduled or pending.
+// setInitialState makes a new task blocked, scheduled or pending. blocked says that it must wait
+// for a parent.
 func (m *Machine) setInitialState(slot slot, rec *record, task *NewTask, blocked bool) {
 	at := task.runAt(m.now)
 	if at > m.now {
-		m.noteBasis(rec, task.Delay, basisEnqueue)
+		m.noteBasis(rec, task.Delay, basisEnqueue) // in case the state time is set back
 	}
 	if blocked {
 		m.tasks.setAt(rec, at) // the task's run time once it is unblocked
@@ -294,7 +310,9 @@ func (m *Machine) setInitialState(slot slot, rec *record, task *NewTask, blocked
 		return
 	}
 
-	// The rerun of a child has the same parent, but is not added under that parent's lease.
+	// A child that a running task spawns continues work that has begun, so its queue may put it
+	// first (begun_first.go). The rerun of a child does not qualify: it has the same parent, but is
+	// not added under that parent's lease.
 	isNewChild := task.SpawnedBy != 0 && task.SpawnedBy == task.AddedBy.ID
 	if isNewChild {
 		m.toBegunAt(slot, rec, at)
@@ -303,89 +321,10 @@ func (m *Machine) setInitialState(slot slot, rec *record, task *NewTask, blocked
 	m.toScheduled(slot, rec, at)
 }
 
-// applyLimits sets a task's limits from its own options, the queue's settings or the built-in
-// defaults, in that order.
-func (m *Machine) applyLimits(rec *record, shape *shape, task *NewTask, settings *QueueSettings) {
-	shape.maxAttempts = first(task.MaxAttempts, settings.MaxAttempts, defaultMaxAttempts)
-	shape.maxDeaths = first(task.MaxWorkerDeaths, settings.MaxWorkerDeaths, defaultMaxWorkerDeaths)
-
-	if timeout := first(task.Timeout, settings.Timeout); timeout > 0 {
-		// Timeouts are stored in milliseconds. A shorter one must not become 0, which means none.
-		shape.timeout = uint64(max(timeout/millisecond, 1))
-		if m.level < levelLongTimeouts {
-			shape.timeout = min(shape.timeout, math.MaxUint32)
-		}
-	}
-
-	if ttl := first(task.TTL, settings.TTL); ttl > 0 {
-		from := m.now
-		if m.level >= levelTTLFromRunTime {
-			from = max(from, task.runAt(m.now))
-		}
-		m.tasks.extend(rec).expires = after(from, ttl)
-	}
-}
-
-// first returns the first value that isn't zero.
-func first[T comparable](values ...T) T {
-	var zero T
-	for _, v := range values {
-		if v != zero {
-			return v
-		}
-	}
-	return zero
-}
-
 // runAt returns the run time of a new task.
 func (t *NewTask) runAt(now Time) Time {
 	if t.Delay > 0 {
 		return after(now, t.Delay)
 	}
 	return t.RunAt
-}
-
-// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL
-// counts from at, the new run time. It must be called before the task's run time is changed.
-func (m *Machine) moveExpiry(rec *record, at Time) {
-	from := m.now
-	extra := m.tasks.extra(rec)
-	if rec.state == Scheduled || rec.state == Blocked {
-		from = max(from, extra.at)
-	}
-	neverLeased := extra.token == 0
-	if m.level >= levelTTLFromRunTime && extra.expires > from && neverLeased {
-		remaining := extra.expires - from
-		m.tasks.extend(rec).expires = after(max(m.now, at), remaining)
-	}
-}
-
-// replacePayload replaces the payload of a waiting task or dead letter.
-func (m *Machine) replacePayload(queue *queue, rec *record, payload []byte) {
-	if countsForQuota(rec.state) {
-		queue.bytes += uint64(len(payload)) - uint64(rec.payloadLen)
-		m.recheckWaiters(queue)
-	}
-
-	if rec.payload != 0 {
-		m.resident -= int(rec.payloadLen)
-		m.arena.release(rec.payload)
-	}
-	rec.payload = 0
-	rec.payloadLen = 0
-	rec.payloadSum = 0
-	rec.flags &^= flagPayloadOnDisk // the state file has the old payload
-
-	m.takePayload(rec, payload)
-	m.dirty.bytes += len(payload)
-}
-
-// takePayload stores a copy of payload for a task that has none.
-func (m *Machine) takePayload(rec *record, payload []byte) {
-	if n := len(payload); n > 0 {
-		rec.payload = m.arena.put(payload)
-		rec.payloadLen = uint32(n)
-		rec.payloadSum = crc32.Checksum(payload, castagnoli)
-		m.resident += n
-	}
 }

@@ -1,25 +1,25 @@
 package task
 
-import (
-	"fmt"
-	"math"
-	"math/bits"
-)
+import "fmt"
 
-// This file ends attempts, by a worker's outcome or by a timeout, and computes the backoff before
-// the next one. It also records the progress that a running attempt reports.
+// This file ends attempts, by a timeout or by an outcome, which is a worker's report of how the
+// attempt ended.
 //
-// finishOne checks the lease's token, and applyOutcome makes the transition. Apart from the
-// exceptions in finishOne and complete:
+// A worker resends an outcome until it is acknowledged, and may have lost its lease by then.
+// finishOne therefore checks the lease's token first. applyOutcome then makes the transition:
 //
 //   - A completion moves the task to the history.
-//   - A failure or timeout uses an attempt. The task runs again after its backoff, or becomes a
-//     dead letter if the failure is permanent or no attempt is left.
+//   - A failure or timeout uses an attempt. The task runs again after its backoff (backoff.go), or
+//     becomes a dead letter if the failure is permanent or no attempt is left.
 //   - A snooze, release or suspension ends the lease without using an attempt.
 //   - A crash or lost lease counts toward a separate limit; see isolation.go.
 //
-// "A task in memory" in doc.go defines slot, record, shape, extra and cold. transition.go explains
-// leave and transit.
+// A requested cancellation can override the outcome (cancelIfRequested), and so can the journal of
+// a task with durable steps (complete).
+//
+// transition.go explains leave and transit. "A task in memory" in doc.go defines slot, record,
+// shape, extra and cold. docs/glossary.md defines the terms that users see, and level.go explains
+// the comparisons with m.level.
 
 // Finish implements Command.
 
@@ -35,6 +35,8 @@ func (c *Finish) level() uint32 {
 	return level
 }
 
+// isPredictable reports whether nothing else reacts to the end of these tasks. Offline recovery can
+// then skip the command without changing the IDs of later tasks; see Machine.Skip.
 func (c *Finish) isPredictable(m *Machine) bool {
 	for i := range c.Outcomes {
 		if !m.isIndependent(c.Outcomes[i].ID) {
@@ -66,14 +68,16 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 		return Item{ID: outcome.ID, Code: StaleToken, State: rec.state}
 	}
 
-	// A lease that cannot be undone is released. The command itself must not change.
+	// A task that never started normally returns to its old place in the queue (lease_undo.go). If
+	// that is not possible, it is released. Change a copy, because the command must stay as it is.
 	if outcome.Kind == OutcomeUnstarted && !m.canUndo(rec, outcome) {
 		release := *outcome
 		release.Kind = OutcomeRelease
 		outcome = &release
 	}
 
-	// Record what the worker has reported besides the outcome.
+	// Record what the worker has reported besides the outcome: which durable steps the handler
+	// used, whether the task reached the handler, and whether to hold its fair key (hold.go).
 	if outcome.UsedSteps && outcome.Kind != OutcomeComplete {
 		m.noteSteps(slot, rec)
 	}
@@ -83,7 +87,8 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 		outcome.holdKey(m, rec)
 	}
 
-	// If a quota has delayed the attempt, its failure does not count.
+	// A full quota must not use up a task's attempts. If one has delayed this attempt, the failure
+	// becomes a snooze; see quota_delay.go.
 	if outcome.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(rec); wait > 0 {
 			outcome = &Outcome{
@@ -97,6 +102,7 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 
 	if outcome.Kind != OutcomeComplete {
 		if outcome.Revoke != NotRevoked {
+			// The leader has proposed this outcome, so the worker must be told to stop.
 			m.revoke(rec, outcome.Revoke)
 			m.confirmStepFailures(slot, rec)
 		}
@@ -172,12 +178,15 @@ func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
 // complete ends the attempt of a handler that has returned, and returns the task's new state.
 func (m *Machine) complete(slot slot, rec *record, result []byte) State {
 	if rec.flags&flagJournal != 0 && m.level >= LevelStepRules {
-		// A handler that returns after it was told of a cancellation has finished compensating.
+		// A handler that returns after it was told of a cancellation has undone its work, so the
+		// task ends as cancelled.
 		cancel := m.stepStateOf(rec).cancel
 		if cancel.Delivered != 0 {
 			m.endCompensated(slot, rec, cancel)
 			return Cancelled
 		}
+
+		// A message that the handler has not received may require another run.
 		kept := m.keepForMessages(slot, rec)
 		if kept {
 			return rec.state
@@ -192,32 +201,16 @@ func (m *Machine) heldUnder(rec *record, token uint64) bool {
 	return rec.state == Running && m.tasks.extra(rec).token == token
 }
 
-// isLastAttempt reports whether one more failure would exhaust the task's attempts.
-func (m *Machine) isLastAttempt(rec *record) bool {
-	return int(m.tasks.extra(rec).failures)+1 >= int(m.tasks.shape(rec).maxAttempts)
-}
-
-// attemptsLeft returns how many attempts of a running task may still fail, including the current
-// one. It is 0 below levelAttemptsLeft.
-func (m *Machine) attemptsLeft(rec *record) uint16 {
-	switch {
-	case m.level < levelAttemptsLeft:
-		return 0
-	case m.isLastAttempt(rec):
-		return 1
-	}
-	return m.tasks.shape(rec).maxAttempts - m.tasks.extra(rec).failures
-}
-
 // fail records a failed attempt. The task is retried after its backoff, which is at least minDelay,
 // or becomes a dead letter.
 func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[rec.owner].worker
-	m.countFailure(rec)
-	m.failCanary(rec, canaryAttemptFailed)
+	m.countFailure(rec)                    // against the session
+	m.failCanary(rec, canaryAttemptFailed) // against the bulk operations that use it as a trial
 	m.leave(slot, rec)
 	m.clearLostLeases(rec)
 
+	// Keep the error with the task, in as much detail as is allowed; see LimitErrorDetail.
 	cold := m.coldOf(rec)
 	extra := m.tasks.extend(rec)
 	cold.addError(AttemptError{
@@ -228,12 +221,16 @@ func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDela
 		Worker:  worker,
 	})
 	m.detailOf(rec).trim(&cold)
-	if minDelay == 0 { // otherwise the handler has asked to wait, as for a rate limit
+
+	// A streak is a queue's failures since its last success. It omits those after which the handler
+	// has asked to wait, as for a rate limit.
+	if minDelay == 0 {
 		m.extendStreak(rec, &cold)
 	}
+
 	extra.failures = increment(extra.failures, m.level)
 	delay := max(m.backoff(rec, &cold, extra.failures), minDelay)
-	delay = m.delayWithinGrace(rec, delay)
+	delay = m.delayWithinGrace(rec, delay) // leave time for a requested cancellation
 	m.setCold(rec, cold)
 	m.countInQueue(rec)
 
@@ -264,7 +261,8 @@ func (m *Machine) countInQueue(rec *record) {
 	m.tallyFailure(queue, rec)
 }
 
-// snooze postpones a running task without counting the attempt.
+// snooze postpones a running task. It takes back the attempt that the lease has counted, so the
+// next lease has the same attempt number.
 func (m *Machine) snooze(slot slot, rec *record, delay Duration) {
 	if delay <= 0 {
 		m.requeue(slot, rec)
@@ -303,138 +301,4 @@ func (m *Machine) timedOut(slot slot, rec *record) {
 	millis := m.tasks.shape(rec).timeout
 	text := fmt.Sprintf("attempt timed out after %d.%03d s", millis/1000, millis%1000)
 	m.fail(slot, rec, CauseTimeout, text, 0)
-}
-
-// backoff returns how long a task waits after the given number of failures. A list of delays is
-// followed exactly, and its last delay repeats. Otherwise the delay grows exponentially, with
-// jitter.
-func (m *Machine) backoff(rec *record, cold *cold, failures uint16) Duration {
-	policy := cold.backoff
-	if policy.IsZero() {
-		policy = m.queueOf(rec).settings.Backoff
-	}
-	if len(policy.Delays) > 0 {
-		// Below levelSaturatingCounters, failures may have wrapped to 0. Subtracting before the
-		// conversion then selects the last delay.
-		i := min(int(failures-1), len(policy.Delays)-1)
-		return policy.Delays[i]
-	}
-
-	initial := first(policy.Initial, defaultBackoffInitial)
-	limit := first(policy.Maximum, defaultBackoffMaximum)
-	if policy.Maximum == 0 && m.level >= levelLongBackoff {
-		limit = max(limit, initial)
-	}
-	factor := Duration(first(policy.Multiplier, defaultBackoffFactor))
-
-	delay := min(initial, limit)
-	for i := uint16(1); i < failures && delay < limit; i++ {
-		delay = grow(delay, factor, limit)
-	}
-	return Jitter(m.seed, rec.id, delay)
-}
-
-// grow multiplies delay by thousandths/1000, capped at limit and without overflow. A factor below 1
-// is treated as 1. It uses only integers, so that every platform computes the same result.
-func grow(delay, thousandths, limit Duration) Duration {
-	const one = 1000 // in thousandths
-	if delay <= 0 {
-		return delay
-	}
-	hi, lo := bits.Mul64(uint64(delay), uint64(max(thousandths, one)))
-	if hi >= one { // the quotient would not fit in 64 bits
-		return limit
-	}
-	quotient, _ := bits.Div64(hi, lo, one)
-	return Duration(min(quotient, uint64(limit)))
-}
-
-// Jitter spreads a delay evenly over its upper half ("equal jitter", Brooker, "Exponential Backoff
-// And Jitter", 2015). It depends on nothing but its arguments.
-func Jitter(seed uint64, id ID, d Duration) Duration {
-	if d <= 1 {
-		return d
-	}
-	half := d / 2
-	random := mix(seed ^ mix(uint64(id)))
-	return half + Duration(random%uint64(d-half+1))
-}
-
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number
-// generators", 2014).
-func mix(x uint64) uint64 {
-	x += 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
-}
-
-// Progress implements Command.
-
-func (*Progress) opcode() opcode              { return opProgress }
-func (*Progress) level() uint32               { return BaseLevel }
-func (*Progress) creates() creation           { return creation{} }
-func (*Progress) needs(*needWalk)             {}
-func (*Progress) isPredictable(*Machine) bool { return true }
-
-// apply records progress reports.
-func (c *Progress) apply(m *Machine) Result {
-	items := make([]Item, len(c.Items))
-	for i := range c.Items {
-		items[i] = m.recordProgress(&c.Items[i])
-	}
-	return Result{Items: items}
-}
-
-// recordProgress replaces a task's progress note, if the report comes from its current lease.
-func (m *Machine) recordProgress(report *ProgressItem) Item {
-	slot := m.index.get(report.ID)
-	if slot == 0 {
-		return Item{ID: report.ID, Code: NotLive}
-	}
-	rec := m.tasks.at(slot)
-	if !m.heldUnder(rec, report.Token) {
-		return Item{ID: report.ID, Code: StaleToken, State: rec.state}
-	}
-
-	m.touch(slot, rec)
-	cold := m.coldOf(rec)
-	cold.progress = ProgressNote{
-		At:      m.now,
-		Percent: report.Percent,
-		Message: cut(report.Message, maxProgressText),
-	}
-	m.detailOf(rec).trim(&cold)
-	m.setCold(rec, cold)
-	m.emitProgress(rec, report.Percent)
-	return Item{ID: report.ID, State: Running}
-}
-
-// counterLevel is the level that an import of the task needs. Older versions panic when its failure
-// counter wraps.
-func (t *ImportedTask) counterLevel() uint32 {
-	if t.Failures == math.MaxUint16 {
-		return levelSaturatingCounters
-	}
-	return BaseLevel
-}
-
-// increment returns the next value of a narrow counter whose initial value a request can choose.
-//
-// The other counters narrower than 64 bits cannot wrap:
-//
-//   - fairKey.used is reset when it reaches the key's weight, which has the same width.
-//   - A schedule's runs and failures stop at its MaxRuns and MaxFailures, which have the same
-//     width.
-//   - callback.tries has 32 bits and soon grows only once a minute, and Operation.Stage stops after
-//     the last canary stage.
-//   - A session's counts are bounded by maxSessionLeases, and an event's ordinal restarts with
-//     every entry.
-//   - Reference counts, list lengths, slots and queue numbers have 32 bits and count objects in
-//     memory, which runs out first.
-func increment[T uint8 | uint16](n T, level uint32) T {
-	if n+1 == 0 && level >= levelSaturatingCounters {
-		return n
-	}
-	return n + 1
 }

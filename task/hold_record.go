@@ -1,14 +1,29 @@
 package task
 
-// This file encodes holds and key limits, in the log and in the state file. Each decoder reads the
-// fields in the order in which the encoder above it writes them. Released encodings never change;
-// tail.go says where new fields go.
+// This file encodes holds (hold.go), which keep some of a queue's tasks from being leased. The log
+// has the commands that place and lift them:
+//
+//	HoldTasks  queue name | target | duration | reason | set by
+//	LiftHold   queue name | target
+//	target     scope | name
+//
+// The state file has one record of KindHold for each hold, under HoldTarget.storedKey:
+//
+//	version | queue number | target | until | reason | set by | set at | task ID
+//
+// The version and scope are single bytes. Times and durations are signed varints, in microseconds,
+// and the other numbers are unsigned varints. A string is preceded by its length (wire.go).
+//
+// Released encodings never change; tail.go says where new fields go.
 
+// append encodes a target.
 func (t HoldTarget) append(b []byte) []byte {
 	b = append(b, byte(t.Scope))
 	return appendBytes(b, t.Name)
 }
 
+// holdTarget decodes a target. It rejects an unknown scope, and a name with HoldQueue, which would
+// let one queue have several holds on all its tasks.
 func (r *reader) holdTarget() HoldTarget {
 	target := HoldTarget{
 		Scope: HoldScope(r.byteMax(byte(HoldQueue))),
@@ -57,47 +72,12 @@ func (o *Outcome) appendRevoke(b []byte) []byte {
 	return b
 }
 
+// readRevoke decodes the output of appendRevoke.
 func (o *Outcome) readRevoke(r *reader) {
 	revoke, holds := r.flagged(byte(revokeCount - 1))
 	o.Revoke = RevokeReason(revoke)
 	if holds {
 		o.Hold = &KeyHold{Reason: r.string()}
-	}
-}
-
-func (l KeyLimits) append(b []byte) []byte {
-	b = appendUint(b, uint64(l.MaxRunning))
-	return l.Rate.append(b)
-}
-
-func (r *reader) keyLimits() KeyLimits {
-	return KeyLimits{
-		MaxRunning: r.uint32(),
-		Rate:       r.rate(),
-	}
-}
-
-func (c *SetKeyLimits) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
-	b = appendUint(b, uint64(len(c.Keys)))
-	for _, change := range c.Keys {
-		b = appendBytes(b, change.Key)
-		b = appendBool(b, change.SetMaxRunning)
-		b = appendBool(b, change.SetRate)
-		b = change.Limits.append(b)
-	}
-	return b
-}
-
-func (c *SetKeyLimits) decode(r *reader) {
-	c.Queue = r.string()
-	for n := r.count(); n > 0 && !r.bad; n-- {
-		c.Keys = append(c.Keys, KeyChange{
-			Key:           r.string(),
-			SetMaxRunning: r.bool(),
-			SetRate:       r.bool(),
-			Limits:        r.keyLimits(),
-		})
 	}
 }
 

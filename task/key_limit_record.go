@@ -1,0 +1,49 @@
+package task
+
+// This file encodes the limits of single fair keys (key_limit.go), and the command that sets them:
+//
+//	SetKeyLimits  queue name | number of changes | change...
+//	change        fair key | SetMaxRunning | SetRate | KeyLimits
+//	KeyLimits     MaxRunning | Rate.Tasks | Rate.Per | Rate.Burst
+//
+// SetMaxRunning and SetRate are one byte each, 0 or 1. Rate.Per is a signed varint, in
+// microseconds, and the other numbers are unsigned varints. A string is preceded by its length
+// (wire.go).
+//
+// Released encodings never change; tail.go says where new fields go.
+
+func (l KeyLimits) append(b []byte) []byte {
+	b = appendUint(b, uint64(l.MaxRunning))
+	return l.Rate.append(b)
+}
+
+func (r *reader) keyLimits() KeyLimits {
+	return KeyLimits{
+		MaxRunning: r.uint32(),
+		Rate:       r.rate(),
+	}
+}
+
+func (c *SetKeyLimits) encode(b []byte) []byte {
+	b = appendBytes(b, c.Queue)
+	b = appendUint(b, uint64(len(c.Keys)))
+	for _, change := range c.Keys {
+		b = appendBytes(b, change.Key)
+		b = appendBool(b, change.SetMaxRunning)
+		b = appendBool(b, change.SetRate)
+		b = change.Limits.append(b)
+	}
+	return b
+}
+
+func (c *SetKeyLimits) decode(r *reader) {
+	c.Queue = r.string()
+	for n := r.count(); n > 0 && !r.bad; n-- {
+		c.Keys = append(c.Keys, KeyChange{
+			Key:           r.string(),
+			SetMaxRunning: r.bool(),
+			SetRate:       r.bool(),
+			Limits:        r.keyLimits(),
+		})
+	}
+}
