@@ -1,24 +1,41 @@
 package task
 
-// Apply applies a log entry with the given Raft term. If want is true, it returns the results of
-// the entry's commands in order.
+// This file applies the Raft log to the machine. A log entry has a header and a list of commands
+// (entry.go), and is applied in four phases:
+//
+//  1. The entry is decoded and checked. Only this phase can fail, so an error leaves the state as
+//     it was.
+//  2. beginLogEntry advances the state time, the machine's only clock, to the time in the header.
+//  3. executeAll applies the commands in order. Each sees the changes of those before it.
+//  4. endLogEntry updates what is derived from those changes, such as hashes and the use of quotas.
+//
+// The machine performs no I/O. What its owner must do next, such as telling a worker that a lease
+// was revoked, is collected in Effects and returned.
+//
+// A rewind sets the state time back after a clock was wrong, and corrects the stored times over
+// several entries (time_rewind.go). Until it ends, those times are inconsistent, so the state time
+// stands still and most commands are refused.
+
+// Apply applies a log entry with the given Raft term. If wantResults is true, it returns the
+// results of the entry's commands in order.
 //
 // The new state depends only on the old state, the term and the entry, whose header supplies the
 // time and the random seed. Members that apply the same log therefore have the same state. A
 // refused command is not an error: its Result has the Code.
 //
 // It returns an error, and changes nothing, if the entry cannot be decoded, requires a newer
-// version (ErrNewerLevel), or belongs to another timeline (ErrRestored, ErrMissedRestore).
-func (m *Machine) Apply(term uint64, entry []byte, want bool) ([]Result, Effects, error) {
-	return m.ApplyIntercepted(term, entry, want, nil)
+// version (ErrNewerLevel), or belongs to another timeline (ErrRestored, ErrMissedRestore). Each
+// restore from a backup begins a new Timeline.
+func (m *Machine) Apply(term uint64, entry []byte, wantResults bool) ([]Result, Effects, error) {
+	return m.ApplyIntercepted(term, entry, wantResults, nil)
 }
 
-// ApplyIntercepted is Apply with each command passed through intercept, unless that is nil.
+// ApplyIntercepted is Apply with each command passed through intercept, unless that is nil. Offline
+// recovery uses it to skip or replace a command.
 func (m *Machine) ApplyIntercepted(
-	term uint64, entry []byte, want bool, intercept Interceptor,
+	term uint64, entry []byte, wantResults bool, intercept Interceptor,
 ) ([]Result, Effects, error) {
-	// Everything that can fail comes before the first change to the state.
-	m.spare.reset()
+	m.spare.reset() // decode into the memory of the previous entry
 	header, commands, err := readEntry(entry, &m.spare)
 	if err != nil {
 		return nil, Effects{}, err
@@ -30,7 +47,7 @@ func (m *Machine) ApplyIntercepted(
 		return nil, Effects{}, err
 	}
 
-	m.beginLogEntry(term, header, want)
+	m.beginLogEntry(term, header, wantResults)
 	results := m.executeAll(commands, intercept)
 	m.endLogEntry()
 	return results, m.effects, nil
@@ -49,6 +66,8 @@ func (m *Machine) beginLogEntry(term uint64, header Header, wantResults bool) {
 	m.term = term
 	m.wantResults = wantResults
 	m.effects = Effects{}
+
+	// A limit on the detail of stored errors lasts only for the entry that sets it.
 	m.detail = DetailFull
 	clear(m.quotas.detail)
 
@@ -67,8 +86,9 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 		results = make([]Result, 0, len(commands))
 	}
 
-	var group auditGroup
+	var group auditGroup // consecutive commands can share one audit record
 	for i, command := range commands {
+		// If the command panics, Applying reports these.
 		m.position = i + 1
 		m.lastChanged = 0
 
@@ -81,7 +101,9 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 		isLast := i == len(commands)-1
 		group.observe(m, command, &result, isLast)
 
-		// This work creates and removes records, so it waits until no transition is in progress.
+		// Do the work that the command has made due: enqueue the callbacks of batches, admit the
+		// failure tasks that waited for room in a queue, and evict finished workflows and batches.
+		// It creates and removes records, so it waits until no transition is in progress.
 		if !m.RewindingTime() {
 			m.stepCallbacks(m.bounds.callbacks)
 			m.stepRoomWaiters(m.bounds.callbacks)
@@ -98,13 +120,15 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 func (m *Machine) endLogEntry() {
 	m.position = 0
 	m.lastChanged = 0
-	m.endTimeRewind()
-	m.endAnnounced()
-	m.hashAhead()
-	m.settleMeter()
+	m.endTimeRewind() // if this entry had its last step
+	m.endAnnounced()  // let the next entry report the same queues as ready
+	m.hashAhead()     // bound the work that is left for Hash
+	m.settleMeter()   // charge the changed records to their quotas
 }
 
-// execute applies one command, with a full budget of transitions and bytes.
+// execute applies one command, with a full budget of transitions and bytes. Apply blocks all other
+// commands and queries, so open-ended work, such as firing timers, stops when the budget is used up
+// and continues in a later command.
 func (m *Machine) execute(command Command) Result {
 	if m.RewindingTime() && !allowedWhileRewinding(command) {
 		return Result{Code: TimeRewinding}
@@ -114,8 +138,9 @@ func (m *Machine) execute(command Command) Result {
 	return command.apply(m)
 }
 
-// each calls fn for every live task in ids, and returns one item per ID. gone is the state to
-// report for a task that fn removes from memory.
+// each applies a command that acts on a list of tasks, such as Cancel or Retry. It calls fn for
+// every live task in ids, and returns one item per ID, with the code from fn and the task's new
+// state. gone is the state to report for a task that fn removes from memory.
 func (m *Machine) each(ids []ID, gone State, fn func(slot, *record) Code) Result {
 	items := make([]Item, len(ids))
 	for i, id := range ids {

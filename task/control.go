@@ -1,8 +1,16 @@
 package task
 
-// Holds and key limits are the controls of a queue. This file accounts for their memory, which
-// counts toward the Footprint and the quotas. A queue with controls is not idle, but the sizes
-// never affect Apply.
+// A queue has two kinds of controls over its dispatch: holds (hold.go), which keep tasks from
+// starting, and key limits (key_limit.go), which cap the concurrency or rate of one fair key, such
+// as a customer. Each fair key can have both, even while it has no tasks, so the limits on tasks do
+// not bound their memory.
+//
+// This file estimates that memory, called their footprint. Before the leader proposes a command
+// that creates controls, it checks the growth against the queue's quotas (needWalk.controls) and
+// against a limit for the whole cluster (AdmitsControls).
+//
+// Apply asks only whether a queue has controls, which keeps it from being evicted as idle. It never
+// depends on their sizes, so the estimates may differ between versions.
 //
 // Invariant: queue.controlBytes is the sum of the footprints of the queue's controls, and
 // Machine.controlBytes is the sum over all queues.
@@ -28,13 +36,12 @@ func (h *ActiveHold) footprint() int {
 // limitedKeyFootprint estimates the memory of a fair key with its own limits, in bytes.
 func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
 
-// countControl adds to the memory of the queue's controls. The queue may be idle once they are
-// gone.
+// countControl adds bytes, which is negative for a removal, to the memory of the queue's controls.
 func (q *queue) countControl(m *Machine, bytes int) {
 	q.controlBytes += bytes
 	m.controlBytes += bytes
-	m.meter.noteItem(KindQueue, uint64(q.number))
-	m.idle.add(q.number)
+	m.meter.noteItem(KindQueue, uint64(q.number)) // update its quotas at the end of the entry
+	m.idle.add(q.number)                          // it may be idle if this was its last control
 }
 
 // dropControls removes the holds and key limits of a queue that is being deleted.
@@ -53,6 +60,7 @@ type control interface {
 	growth(m *Machine) (queue string, bytes int)
 }
 
+// growth implements control. Replacing a target's hold counts as no growth.
 func (c *HoldTasks) growth(m *Machine) (queueName string, bytes int) {
 	queue := m.queueNames[c.Queue]
 	exists := queue != nil && queue.holds.get(c.Target) != nil
@@ -63,6 +71,8 @@ func (c *HoldTasks) growth(m *Machine) (queueName string, bytes int) {
 	return c.Queue, requested.footprint()
 }
 
+// growth implements control. It counts the keys that get their first limit, and gives no credit for
+// limits that the command removes.
 func (c *SetKeyLimits) growth(m *Machine) (queueName string, bytes int) {
 	queue := m.queueNames[c.Queue]
 	for i := range c.Keys {
@@ -85,10 +95,13 @@ func (w *needWalk) controls(command control, kind NeedKind) {
 	w.yield(need)
 }
 
-// AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on
-// Footprint.Controls. A command that only changes or removes controls is always admitted. Holds are
-// needed in an incident, so key limits cannot use up their room: they may exceed the limit by a
-// quarter, and the one hold on a whole queue is always admitted.
+// AdmitsControls reports whether a Team may propose a HoldTasks or SetKeyLimits, given a limit in
+// bytes on Footprint.Controls. Other commands, and those that only change or remove controls, are
+// always admitted.
+//
+// Operators need holds in an incident, even if key limits have used up the memory. Holds may
+// therefore exceed the limit by a quarter. A hold on a whole queue is always admitted, because each
+// queue has at most one.
 func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
 	creator, ok := c.(control)
 	if !ok {
@@ -106,7 +119,8 @@ func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
 		return true
 	}
 
-	// Beyond the limit, a reserve is left for the teams that use little; see MayTake.
+	// One team must not lock out the others, so there is a reserve beyond the limit for teams that
+	// use little; see MayTake. Without access control, there are no teams to share it.
 	if team == "" {
 		return false
 	}

@@ -11,9 +11,14 @@ import (
 // It lasts until a given time or until it is lifted. Running tasks continue, and enqueues are
 // still accepted.
 //
-// It closes one level of the ready tree (ready_tree.go): the shares of a fair key, the classes of
-// a kind, or the queue. The tasks stay in their lanes, so they keep their order and add no cost to
-// the dispatch of other tasks.
+// Dispatch does not test each task for holds. Pending tasks are already grouped by queue, kind and
+// fair key in the ready tree (ready_tree.go), so a hold marks its target's groups as closed
+// (hold_ready.go). The tasks do not move, so they keep their order and add no cost to the dispatch
+// of other tasks.
+//
+// This file has holdTable, which keeps the holds that are in force: place creates or extends one,
+// end removes it, and expire ends those that are due. The commands are in hold_command.go, the
+// encodings in hold_record.go, and the accounting of memory in control.go.
 
 // Limits of holds.
 const (
@@ -31,9 +36,9 @@ type HoldScope uint8
 
 // The scopes of holds. Their numbers are part of the on-disk formats.
 const (
-	HoldKey HoldScope = iota + 1
-	HoldKind
-	HoldQueue
+	HoldKey   HoldScope = iota + 1 // the tasks of one fair key
+	HoldKind                       // the tasks of one kind
+	HoldQueue                      // all tasks of the queue
 )
 
 // HoldTarget selects the tasks of a queue that a hold covers.
@@ -58,7 +63,7 @@ type ActiveHold struct {
 // kind's classes, or in queue.held.
 type hold struct {
 	ActiveHold
-	queue  uint32
+	queue  uint32    // the number of its queue
 	place  uint32    // position in holdTable.ending, from 1; 0 if it has no end
 	stored uniqueKey // its key in the state file
 	hashPart
@@ -70,9 +75,9 @@ type hold struct {
 // Invariant: byStored has every hold, ending has those with an end, and queue.holds has those of
 // each queue.
 type holdTable struct {
-	byStored map[uniqueKey]*hold
-	ending   indexed[*hold, byEnd]
-	hashes   hashSum
+	byStored map[uniqueKey]*hold   // by key in the state file
+	ending   indexed[*hold, byEnd] // a heap, earliest end first
+	hashes   hashSum               // the holds' part of the state hash
 }
 
 func newHoldTable() holdTable { return holdTable{byStored: map[uniqueKey]*hold{}} }
@@ -87,6 +92,7 @@ func (byEnd) less(a, b *hold) bool {
 	return cmp.Or(cmp.Compare(a.queue, b.queue), a.compare(b.Target)) < 0
 }
 
+// setPosition records where the heap has moved a hold, so that touch finds it without a search.
 func (byEnd) setPosition(hold *hold, place int) { hold.place = uint32(place) }
 
 // compare orders the holds of a queue by scope, and then by name.
@@ -100,16 +106,18 @@ func (h *hold) compare(target HoldTarget) int {
 // end is Until, or the largest time for a hold that lasts until it is lifted.
 func (h *ActiveHold) end() Time { return first(h.Until, math.MaxInt64) }
 
-// storedKey returns the key of a target's hold in the state file. No queue number has the highest
-// bit, so it differs from every fair key's.
+// storedKey returns the key of a target's hold in the state file: a hash of the queue number and
+// the target. Holds and fair keys share a phase of a rewind, so their keys must differ (see
+// rewinder). holdBit ensures that, because no queue number has it.
 func (t HoldTarget) storedKey(queue uint32) uniqueKey {
 	const holdBit = 1 << 31
 	return makeUniqueKey(queue|holdBit, string(t.append(nil)))
 }
 
-// isOutlasted reports whether the target of a new hold has one that takes precedence. If both end
-// together, a handler's hold loses.
-func (q *queue) isOutlasted(next *ActiveHold) bool {
+// hasPrevailingHold reports whether the target of next already has a hold that next must not
+// replace. The hold that ends later prevails. If both end together, an operator can replace the
+// current one, but a handler cannot.
+func (q *queue) hasPrevailingHold(next *ActiveHold) bool {
 	current := q.holds.get(next.Target)
 	if current == nil {
 		return false
@@ -123,7 +131,7 @@ func (q *queue) isOutlasted(next *ActiveHold) bool {
 
 // place creates or extends a hold. It never shortens one.
 func (t *holdTable) place(m *Machine, queue *queue, next ActiveHold) {
-	if queue.isOutlasted(&next) {
+	if queue.hasPrevailingHold(&next) {
 		return
 	}
 
@@ -197,10 +205,11 @@ func (t *holdTable) next() (Time, bool) {
 	return t.ending[0].Until, true
 }
 
-// expire ends the holds that are due. If more are due than one entry may end, a Tick follows.
+// expire ends the holds that are due. It runs before the commands of every log entry, so its work
+// is bounded. If holds remain due, next reports them, and the leader proposes a Tick.
 func (t *holdTable) expire(m *Machine) {
 	if m.RewindingTime() {
-		return
+		return // some ends may not have been corrected yet
 	}
 	for range m.bounds.transitions {
 		until, ok := t.next()

@@ -1,7 +1,17 @@
 package task
 
-// This file has the commands that place and lift holds. hold.go keeps the holds, and hold_record.go
-// encodes both.
+// This file has the commands that place and lift holds. A hold keeps the pending tasks of its
+// target from being leased. The target is a whole queue, or one kind or fair key (such as a
+// customer) in it. There are two ways to place one:
+//
+//   - An operator sends HoldTasks, for example during an incident.
+//   - A handler snoozes its task with a KeyHold, for example when a customer's API is throttling
+//     it. The hold covers the task's fair key, for the length of the snooze.
+//
+// A target has at most one hold. A new one can extend it but never shortens it, so a handler's
+// brief hold cannot undo an operator's. To end a hold early, an operator sends LiftHold.
+//
+// hold.go keeps the holds, and hold_record.go has the encodings.
 
 // HoldTasks places a hold, unless the target has one that ends later. It creates the queue if
 // necessary.
@@ -9,8 +19,8 @@ type HoldTasks struct {
 	Queue  string
 	Target HoldTarget
 	For    Duration // 0 means until it is lifted
-	Reason string
-	SetBy  string
+	Reason string   // truncated to MaxHoldReason
+	SetBy  string   // the caller; truncated to MaxHoldReason
 	// Team is the team that the leader charges for the hold; see Machine.AdmitsControls. It is not
 	// written to the log.
 	Team Team
@@ -27,21 +37,26 @@ type KeyHold struct{ Reason string }
 
 // HoldTasks implements Command.
 
-func (*HoldTasks) opcode() opcode      { return opHoldTasks }
-func (*HoldTasks) level() uint32       { return LevelHolds }
-func (*HoldTasks) creates() creation   { return creation{} }
+func (*HoldTasks) opcode() opcode    { return opHoldTasks }
+func (*HoldTasks) level() uint32     { return LevelHolds }
+func (*HoldTasks) creates() creation { return creation{} }
+
+// needs charges the hold to quotas as NeedSignal, which is admitted beyond the limit. A hold is
+// often needed just when a backlog has filled the quota.
 func (c *HoldTasks) needs(w *needWalk) { w.controls(c, NeedSignal) }
 
-// isNoOp reports whether the target already has a hold that ends later.
+// isNoOp reports whether the target already has a hold that ends later. The audit log then counts
+// no change.
 func (c *HoldTasks) isNoOp(m *Machine) bool {
 	queue, ok := m.queueNames[c.Queue]
 	if !ok {
 		return false
 	}
 	requested := c.hold(m.now)
-	return queue.isOutlasted(&requested)
+	return queue.hasPrevailingHold(&requested)
 }
 
+// apply places the hold. It also succeeds if the target has a longer one, which stays in force.
 func (c *HoldTasks) apply(m *Machine) Result {
 	if m.level < LevelHolds || c.For < 0 {
 		return Result{Code: Invalid}
@@ -74,14 +89,15 @@ func (c *HoldTasks) hold(now Time) ActiveHold {
 	return hold
 }
 
-// holdsKey reports whether an outcome holds the fair key of its task.
+// holdsKey reports whether an outcome places a hold on the fair key of its task, at the given
+// feature level. It requires a delay, because a hold without one would never end by itself.
 func (o *Outcome) holdsKey(level uint32) bool {
 	return o.Hold != nil && o.Kind == OutcomeSnooze && o.Delay > 0 && level >= LevelHolds
 }
 
-// holdKey places the hold of a running task's outcome. No budget refuses it: there is at most one
-// for each fair key of a task that was admitted, and it counts against the admission of further
-// tasks.
+// holdKey places the hold that a running task's outcome asks for. Unlike HoldTasks, it is not
+// checked against memory limits. Such holds are bounded anyway: there is at most one for each fair
+// key of an admitted task, and their memory counts against the admission of further tasks.
 func (o *Outcome) holdKey(m *Machine, rec *record) {
 	command := HoldTasks{
 		Target: HoldTarget{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
@@ -101,11 +117,13 @@ func (*LiftHold) level() uint32     { return LevelHolds }
 func (*LiftHold) creates() creation { return creation{} }
 func (*LiftHold) needs(*needWalk)   {}
 
+// isNoOp reports whether the target has no hold to lift.
 func (c *LiftHold) isNoOp(m *Machine) bool {
 	_, held := m.HoldOf(c.Queue, c.Target)
 	return !held
 }
 
+// apply ends the target's hold, whether an operator or a handler has placed it.
 func (c *LiftHold) apply(m *Machine) Result {
 	if m.level < LevelHolds {
 		return Result{Code: Invalid}

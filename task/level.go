@@ -8,10 +8,19 @@ import "github.com/rowlock/rowlock/internal/base/protocol"
 // the new level. From then on, a version that does not support it cannot apply the log.
 //
 // Each change has a gate: a constant in this file with the level that enables it. Code compares
-// the cluster's level with a gate, never with a number.
+// the cluster's level with a gate, never with a number:
+//
+//	if m.level >= levelTTLEndsAtLease {
+//		extra.expires = 0
+//	}
+//
+// A gate's comment states what holds from its level on, in the terms of docs/glossary.md. To
+// "introduce" a command or field means that it may not be used below that level. The gates that the
+// SDK also needs take their numbers from package protocol.
 //
 // A released level is frozen: its gates, and the branches for lower levels, remain because old logs
-// replay through them.
+// replay through them. A new gate goes into the last block, if that level has not been released.
+// Otherwise it starts a new block, and SupportedLevel rises.
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the
 // behavior of Apply, the record formats or the state hash must be gated by a new level. All members
@@ -23,9 +32,9 @@ const BaseLevel uint32 = 1
 
 // Levels 2 and 3 were released in 0.1.0.
 const (
-	// LevelMarkSilent introduces MarkSilent.
+	// LevelMarkSilent introduces MarkSilent, with which a session's countdown survives an election.
 	LevelMarkSilent uint32 = 2
-	// LevelChecksum introduces Checksum.
+	// LevelChecksum introduces Checksum, with which members compare their state hashes.
 	LevelChecksum uint32 = 2
 	// LevelFeatures enables schedules, workflows, batches, limits and fair keys, bulk operations,
 	// quotas, dead letter queues and debouncing.
@@ -107,7 +116,7 @@ const (
 const (
 	level5 uint32 = 5
 
-	// LevelAuditGroup introduces AuditGroup.
+	// LevelAuditGroup introduces AuditGroup, which gives several commands one audit record.
 	LevelAuditGroup = level5
 	// LevelAuditTargets: the target of an audit record may be long enough to list a request's
 	// tasks.
@@ -165,8 +174,9 @@ const (
 	LevelStepRules = level6
 	// LevelQuotas: documents in SpaceQuota take effect.
 	LevelQuotas = level6
-	// levelOverlapSeesProgress: wouldAccept, like an enqueue, treats a holder with recorded work as
-	// running.
+	// levelOverlapSeesProgress: when a schedule predicts whether its task would be accepted
+	// (wouldAccept), it treats a unique key's holder with recorded work as running, as an enqueue
+	// does.
 	levelOverlapSeesProgress = level6
 	// LevelScheduleHealth: a schedule records how its runs ended, and may have a deadline.
 	LevelScheduleHealth = level6
@@ -235,8 +245,8 @@ const (
 
 	// LevelEnqueueDigest: an Enqueue can have a Digest.
 	LevelEnqueueDigest = level9
-	// LevelClockIDs: a new leader raises the counters to a value from its clock. It introduces
-	// AdvanceCounters.Least.
+	// LevelClockIDs: a new leader raises the counters of IDs and tokens to a value from its clock;
+	// see counters.go. It introduces AdvanceCounters.Least.
 	LevelClockIDs = level9
 	// LevelHolds enables holds and the limits of individual fair keys.
 	LevelHolds uint32 = protocol.LevelHolds
@@ -250,7 +260,8 @@ const (
 	LevelStepRepairs = level9
 	// levelKeptCheckpoints: a finished task keeps the values of its checkpoints.
 	levelKeptCheckpoints = level9
-	// levelMarks: the positions of events have marks. Older members cannot parse them.
+	// levelMarks: the positions of events have marks; see markNextEvent. Older members cannot parse
+	// them.
 	levelMarks = level9
 	// levelOutsideTasks: a task can be marked as added from outside its quota; see
 	// quota_outside.go.
@@ -267,6 +278,7 @@ const (
 // Level 10 was released in 0.8.0.
 const (
 	level10 uint32 = 10
+
 	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see
 	// schedule_retry.go.
 	levelTickEndsBackoff = level10
@@ -315,9 +327,11 @@ const (
 	levelFairTime uint32 = protocol.LevelFairTime
 	// levelBegunFirst introduces QueueSettings.BegunFirst; see begun_first.go.
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
-	// levelMixedStreaks: a failure streak counts backfills, and ignores the successes of runs and a lone straggler; see failure_streak.go.
+	// levelMixedStreaks: a failure streak counts backfills, and ignores the successes of runs and a
+	// lone straggler; see failure_streak.go.
 	levelMixedStreaks = level11
-	// LevelWarningAlerts: an alert can have the condition on queue warnings, which an earlier leader would drop.
+	// LevelWarningAlerts: an alert can have the condition on queue warnings, which an earlier
+	// leader would drop.
 	LevelWarningAlerts = level11
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11

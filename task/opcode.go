@@ -1,82 +1,96 @@
 package task
 
-// opcode identifies a command type in the log. Numbers are never reassigned.
+// This file numbers the types of Command, and maps each number back to its type for decoding. In a
+// log entry (entry.go), each command is stored as a frame:
+//
+//	opcode (1 byte) | length of the body (4 bytes, big-endian) | body
+//
+// The body is the output of Command.encode. A member cannot apply an entry with an opcode that it
+// does not know, so a new command may be proposed only from the feature level that introduces it
+// (level.go). "Add a command" in docs/ARCHITECTURE.md lists the steps.
+
+// opcode identifies a command type in the log. Numbers are never reassigned, because old logs must
+// still replay. 0 is not a valid opcode.
 type opcode byte
 
-// A new opcode goes directly before opcodeEnd, and needs a row in commandTypes.
+// The opcodes. Each is named after its command type, which documents it. A new one takes the next
+// number, and needs a row in commandTypes.
 const (
-	opEnqueue opcode = iota + 1
-	opOpenProducer
-	opOpenSession
-	opCloseSession
-	opExpireSessions
-	opLease
-	opFinish
-	opProgress
-	opCancel
-	opRetry
-	opDelete
-	opDeleteFinished
-	opReset
-	opReschedule
-	opMove
-	opSetQueue
-	opSetQueueMode
-	opPurgeQueue
-	opTick
-	opRequest
-	opMarkSilent
-	opChecksum
-	opRaiseFeatureLevel
-	opPutSchedule
-	opDeleteSchedule
-	opSetSchedulePaused
-	opTriggerSchedule
-	opBackfillSchedule
-	opFireSchedules
-	opStartOperation
-	opStepOperation
-	opAbortOperation
-	opEnqueueGraph
-	opCancelWorkflow
-	opCreateBatch
-	opCloseBatch
-	opCancelBatch
-	opImportTasks
-	opNoteArchived
-	opResumeCluster
-	opDrainSession
-	opInstallImage
-	opResetQuiet
-	opAdvanceCounters
-	opDeleteQueue
-	opPutDocument
-	opDeleteDocument
-	opAudited
-	opReplace
-	opEvictFinished
-	opCorrect
-	opLimitErrorDetail
-	opWriteJournal
-	opSignal
-	opRewind
-	opAuditGroup
-	opRewindTime
-	opStepRewindTime
-	opNoteDelay
-	opRecordStarts
-	opCompleteStep
-	opAcknowledgeSchedule
-	opHoldTasks
-	opLiftHold
-	opSetKeyLimits
-	opRecordRenewer
+	opEnqueue             opcode = 1
+	opOpenProducer        opcode = 2
+	opOpenSession         opcode = 3
+	opCloseSession        opcode = 4
+	opExpireSessions      opcode = 5
+	opLease               opcode = 6
+	opFinish              opcode = 7
+	opProgress            opcode = 8
+	opCancel              opcode = 9
+	opRetry               opcode = 10
+	opDelete              opcode = 11
+	opDeleteFinished      opcode = 12
+	opReset               opcode = 13
+	opReschedule          opcode = 14
+	opMove                opcode = 15
+	opSetQueue            opcode = 16
+	opSetQueueMode        opcode = 17
+	opPurgeQueue          opcode = 18
+	opTick                opcode = 19
+	opRequest             opcode = 20
+	opMarkSilent          opcode = 21
+	opChecksum            opcode = 22
+	opRaiseFeatureLevel   opcode = 23
+	opPutSchedule         opcode = 24
+	opDeleteSchedule      opcode = 25
+	opSetSchedulePaused   opcode = 26
+	opTriggerSchedule     opcode = 27
+	opBackfillSchedule    opcode = 28
+	opFireSchedules       opcode = 29
+	opStartOperation      opcode = 30
+	opStepOperation       opcode = 31
+	opAbortOperation      opcode = 32
+	opEnqueueGraph        opcode = 33
+	opCancelWorkflow      opcode = 34
+	opCreateBatch         opcode = 35
+	opCloseBatch          opcode = 36
+	opCancelBatch         opcode = 37
+	opImportTasks         opcode = 38
+	opNoteArchived        opcode = 39
+	opResumeCluster       opcode = 40
+	opDrainSession        opcode = 41
+	opInstallImage        opcode = 42
+	opResetQuiet          opcode = 43
+	opAdvanceCounters     opcode = 44
+	opDeleteQueue         opcode = 45
+	opPutDocument         opcode = 46
+	opDeleteDocument      opcode = 47
+	opAudited             opcode = 48
+	opReplace             opcode = 49
+	opEvictFinished       opcode = 50
+	opCorrect             opcode = 51
+	opLimitErrorDetail    opcode = 52
+	opWriteJournal        opcode = 53
+	opSignal              opcode = 54
+	opRewind              opcode = 55
+	opAuditGroup          opcode = 56
+	opRewindTime          opcode = 57
+	opStepRewindTime      opcode = 58
+	opNoteDelay           opcode = 59
+	opRecordStarts        opcode = 60
+	opCompleteStep        opcode = 61
+	opAcknowledgeSchedule opcode = 62
+	opHoldTasks           opcode = 63
+	opLiftHold            opcode = 64
+	opSetKeyLimits        opcode = 65
+	opRecordRenewer       opcode = 66
 
-	opcodeEnd
+	// opcodeEnd is one more than the last opcode. It is not stored.
+	opcodeEnd opcode = iota + 1
 )
 
-// opTail is not a command. Its frame holds the frame of a tailed command, followed by that
-// command's tail.
+// opTail is not a command. It wraps a command that has a tail, the optional fields that were added
+// after its encoding was released (tail.go):
+//
+//	opTail | length | the command's own frame | tail
 const opTail opcode = 255
 
 // commandTypes has, for each opcode, a function that returns an empty command to decode into.

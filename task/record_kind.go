@@ -5,7 +5,21 @@ import (
 	"slices"
 )
 
-// Kind is the type of a state file record. Its values are part of the file format.
+// The state consists of records of many kinds, such as queues, sessions and schedules. Several
+// mechanisms must cover all of them:
+//
+//   - A checkpoint writes the changed records to the state file, and a Loader reads them back.
+//   - The state hash lets members verify that their states agree (hash.go).
+//   - The leader proposes a Tick when a deadline has passed or deferred work is left (tick.go).
+//   - The Footprint estimates the state's memory (footprint.go).
+//   - A rewind corrects stored times after the state time was set back (time_rewind.go).
+//   - Check verifies indexes and counters against the records (check.go).
+//
+// Each mechanism takes its functions from the table in this file, recordKinds. A new kind is
+// therefore connected in one place, where an omission is easy to see.
+
+// Kind is the type of a state file record. Its values are part of the file format, so a new
+// kind goes last. It is unrelated to the kind of a task, which selects a handler.
 type Kind uint8
 
 // The kinds of records that are held entirely in memory. Tasks and history have their own types.
@@ -36,7 +50,7 @@ const (
 	KindJournalValue // by task ID and entry number
 	KindHold         // by queue and target
 
-	kindEnd
+	kindEnd // one more than the last kind; not stored
 )
 
 // Kinds lists all kinds in the order in which they must be loaded.
@@ -88,8 +102,8 @@ type recordKind struct {
 	checks []func(*checker)
 }
 
-// recordKinds has one row for each kind of record. The row of KindHold is the model for a new
-// subject, which has its own type.
+// recordKinds has one row for each kind of record. A new row should follow that of KindHold, which
+// leaves the logic to the methods of one type, holdTable.
 var recordKinds = [kindEnd]recordKind{
 	liveTasks: {
 		hash: hashLiveTasks,
@@ -123,8 +137,10 @@ var recordKinds = [kindEnd]recordKind{
 		keyed: true, // by a single zero byte; every checkpoint has this record
 		load:  (*Loader).counters,
 		hash:  hashMeta,
-		busy:  func(m *Machine) bool { return m.expiry.cursor != 0 },
-		next:  func(m *Machine) (Time, bool) { return m.expiry.due, m.expiry.due != 0 },
+
+		// The deletion of expired dead letters has no kind of its own.
+		busy: func(m *Machine) bool { return m.expiry.cursor != 0 },
+		next: func(m *Machine) (Time, bool) { return m.expiry.due, m.expiry.due != 0 },
 	},
 
 	KindQueue: {
@@ -241,6 +257,8 @@ var recordKinds = [kindEnd]recordKind{
 		checks: []func(*checker){(*checker).sticky},
 	},
 
+	// A schedule is stored as three kinds, so that a tick does not rewrite its definition. The row
+	// of KindScheduleState hashes, rewinds and checks the schedule.
 	KindSchedule: {
 		load: func(l *Loader, key, value []byte) error {
 			return l.m.loadSchedule(ID(storedID(key)), value)

@@ -1,24 +1,35 @@
 package task
 
-// A new field of a command or record goes into its tail: a sequence of optional fields, each a tag
-// byte followed by a value. A field that is not set is omitted, so a value without new fields keeps
-// its released encoding. A decoder rejects a tag that it does not know, so a field may be set only
-// from the feature level that introduces it.
+// This file defines how the encoding of a command (in the log) or a record (in the state file)
+// gains a field. A released encoding cannot change: old logs must still replay, and members of
+// different versions read the same entries during an upgrade.
+//
+// A new field therefore goes into a tail, a sequence of optional fields that runs to the end of the
+// input:
+//
+//	released fields | tag (1 byte) | value | tag (1 byte) | value | ...
+//
+// A field that is not set is omitted, so a command or record without new fields keeps its released
+// bytes. The tag determines how its value is encoded. A decoder rejects a tag that it does not
+// know, because a member that ignored a field would diverge from the others. A field may thus be
+// set only from the feature level that introduces it (level.go).
 //
 // Where the tail goes:
 //
-//   - A command implements tailed. Many released encodings end with untagged optional fields, so
-//     AppendCommand stores the tail outside the command's own frame; see opTail.
-//   - A field of a list element, such as an Outcome, is in the tail of its command, with the
-//     element's index.
+//   - A command implements tailed. Many released encodings end with untagged optional fields, which
+//     a decoder could not tell from a tail. AppendCommand therefore stores the tail outside the
+//     command's length-prefixed frame; see opTail.
+//   - A field of a list element is in the tail of its command, with the element's index.
+//     ImportTasks.appendTags is a short example.
 //   - SetQueue and the records of tasks, queues, batches and the counters already end with a tail.
 //     Any other record gets one with its next record version, as taggedQueue shows.
-//   - A NewTask, which many commands contain, has its tags in front as presence bits.
+//   - A NewTask, which many commands contain, has no tail. It starts with a bit mask of the
+//     fields that are present, and a new field takes a new bit.
 //
 // Some released encodings signal a field by a zero byte or a high bit. They stay as they are, and
 // no new field may do so.
 
-// tailed is a value with a tail.
+// tailed is a command or record with a tail.
 type tailed interface {
 	// appendTags appends the fields that are set, in a fixed order. Tags start at 1 and are never
 	// reassigned.
@@ -27,7 +38,8 @@ type tailed interface {
 	readTag(tag byte, r *reader)
 }
 
-// tail reads the rest of the input as the tail of t.
+// tail reads the rest of the input as the tail of t. A failure discards the remaining input, which
+// ends the loop. The caller learns of it from reader.done.
 func (r *reader) tail(t tailed) {
 	for len(r.b) > 0 {
 		t.readTag(r.byte(), r)

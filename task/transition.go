@@ -2,14 +2,26 @@ package task
 
 import "fmt"
 
-// A task changes its state in three steps: leave takes it out of the list for its old state, the
-// caller sets the fields of the new state, and transit enters that state. toPending, toScheduled,
-// toDeadLetter and toFinished do all three. doc.go describes a task's record, its extra and its
-// cold fields.
+// This file moves tasks between states. Many structures depend on a task's state: counters, lists,
+// timers, keys, and the tasks and groups that wait for it. Every change goes through transit, so
+// that no command has to know them all.
+//
+// A change has three steps:
+//
+//  1. leave takes the task out of the list for its old state.
+//  2. The caller sets the fields of the new state. States reuse the same fields, so this must
+//     follow leave. For example, record.owner is the lane of a pending task, but the session of a
+//     running one.
+//  3. transit enters the new state.
+//
+// toPending, toScheduled, toDeadLetter and toFinished do all three.
+//
+// "A task in memory" in doc.go defines slot, record, shape, extra and cold. docs/glossary.md
+// defines the terms that users see, and level.go explains the comparisons with m.level.
 //
 // Invariants, between transitions:
 //   - queue.live counts each live task under its state.
-//   - A pending task is in one lane of the ready tree.
+//   - A pending task is in one lane, a list in the ready tree (ready_tree.go).
 //   - A running task is in its session's list of leases and in queue.running.
 //   - A task has a timer exactly if slab.deadline is not 0.
 
@@ -53,8 +65,9 @@ func (m *Machine) beforeTransition(slot slot, rec *record, from, to State) {
 	m.touch(slot, rec)
 	m.chargeBytes(rec, to)
 
-	// A rank orders a task relative to purges and cascades, which span several entries. A task that
-	// starts waiting again gets a new rank, so that those in progress skip it.
+	// Purging a queue and notifying the children of an ended task can span several log entries. A
+	// task's rank tells whether it was already waiting when they began. A task that starts waiting
+	// again gets a new rank, so that those in progress skip it.
 	if m.needsNewRank(rec, from, to) {
 		blockedAgain := from == DeadLetter && to == Blocked
 		m.rerank(rec, blockedAgain)
@@ -65,9 +78,10 @@ func (m *Machine) beforeTransition(slot slot, rec *record, from, to State) {
 		m.countMember(rec, from, to)
 	}
 	if to == None {
-		m.retainOutcome(rec, None, nil)
+		m.retainOutcome(rec, None, nil) // for the tasks that depend on the deleted one
 	}
 
+	// A queue that was at its limit of running tasks can now start another.
 	queue := m.queueOf(rec)
 	dropsBelowLimit := from == Running && queue.live[Running] == uint64(queue.settings.MaxRunning)
 	if dropsBelowLimit && queue.live[Pending] > 0 {
@@ -89,7 +103,7 @@ func (m *Machine) changeState(slot slot, rec *record, from, to State) {
 	queue.live[to]++
 	m.updateSummary(slot, rec, to)
 	queue.countBytes(rec, from, to)
-	m.recheckWaiters(queue)
+	m.recheckWaiters(queue) // it may now have space for a batch's callback
 	m.touchQueue(queue)
 	rec.state = to
 
@@ -101,7 +115,7 @@ func (m *Machine) changeState(slot slot, rec *record, from, to State) {
 		queue.unreached.set(slot, m.indexedSince(rec))
 	}
 
-	m.emit(rec, from, to)
+	m.emit(rec, from, to) // an event for watchers
 	if rec.flags&(flagBatch|flagJoined) != 0 {
 		m.countInBatches(rec, from, to)
 	}
@@ -113,15 +127,15 @@ func (m *Machine) enterState(slot slot, rec *record, from, to State) {
 	queue := m.queueOf(rec)
 	switch to {
 	case Pending:
-		m.link(slot, rec)
+		m.link(slot, rec) // into its lane
 		m.announce(queue)
 	case Running:
 		m.sessions.link(&m.tasks, slot, rec)
 		queue.running.add(&m.tasks, slot)
 		m.occupy(rec) // count it as running under its singleton key and fair key
 	case DeadLetter:
-		m.expiry.watch(m, rec)
-		if from != None { // an imported dead letter has no side effects
+		m.expiry.watch(m, rec) // its queue may delete dead letters after a time
+		if from != None {      // an imported dead letter has no side effects
 			m.afterDeadLetter(rec, queue)
 		}
 	case Completed, Cancelled, None:
@@ -142,6 +156,7 @@ func (m *Machine) afterDeadLetter(rec *record, queue *queue) {
 	m.leaveOtherRuns(rec)
 
 	m.moveToDeadLetterQueue(rec, queue)
+	// A spawner is the task whose handler started this one as a durable step.
 	if spawner := m.spawnerOf(rec); spawner != 0 {
 		m.childEnded(spawner, rec.id, EntryFailed, []byte(m.deathText(rec)))
 	}
@@ -180,9 +195,9 @@ func (m *Machine) leave(slot slot, rec *record) {
 		}
 		m.sessions.unlink(&m.tasks, rec)
 		queue.running.remove(&m.tasks, rec)
-		delete(m.undo.before, rec.id)
-		m.chargeSlotTime(rec)
-		m.vacate(rec)
+		delete(m.undo.before, rec.id) // the lease can no longer be undone
+		m.chargeSlotTime(rec)         // charge the attempt's duration to its fair key
+		m.vacate(rec)                 // the reverse of occupy
 		if rec.flags&flagJournal != 0 {
 			m.settleUndone(rec, false /* restore */)
 		}
@@ -196,30 +211,32 @@ func (m *Machine) leave(slot slot, rec *record) {
 	}
 }
 
-// deadline returns when a task's timer must fire, or 0 if it needs no timer.
+// deadline returns when a task's timer must fire, or 0 if it needs no timer. One timer serves two
+// times, either of which may be unset: extra.expires, the end of the TTL, and extra.at, whose
+// meaning depends on the state.
 func (s *slab) deadline(rec *record) Time {
-	x := s.extra(rec)
+	extra := s.extra(rec)
 	switch rec.state {
 	case Scheduled: // at is the run time
-		if x.expires != 0 {
-			return min(x.at, x.expires)
+		if extra.expires != 0 {
+			return min(extra.at, extra.expires)
 		}
-		return x.at
+		return extra.at
 	case Pending: // at is the end of a sticky reservation
-		if x.at == 0 {
-			return x.expires
+		if extra.at == 0 {
+			return extra.expires
 		}
-		if x.expires == 0 {
-			return x.at
+		if extra.expires == 0 {
+			return extra.at
 		}
-		return min(x.at, x.expires)
+		return min(extra.at, extra.expires)
 	case Blocked:
-		if x.reason.Suspended() { // at is the deadline of the wait
-			return x.at
+		if extra.reason.Suspended() { // at is the deadline of the wait
+			return extra.at
 		}
-		return x.expires
+		return extra.expires
 	case Running: // at is the attempt's timeout
-		return x.at
+		return extra.at
 	}
 	return 0
 }
@@ -332,7 +349,8 @@ func (m *Machine) toDeadLetter(slot slot, rec *record, why Reason) {
 	m.transit(slot, rec, DeadLetter)
 }
 
-// toFinished completes or cancels a task and moves it to the history.
+// toFinished completes or cancels a task and moves it to the history. A cancellation propagates to
+// the children that the task has spawned. rec is invalid afterwards.
 func (m *Machine) toFinished(slot slot, rec *record, to State, why Reason, result []byte) {
 	if to == Cancelled {
 		m.abandonChildren(rec)
