@@ -5,19 +5,35 @@ import (
 	"strings"
 )
 
+// This file declares the commands of batches and their encoding in the log. batch.go applies them.
+//
+// A batch is a set of tasks whose outcomes are counted together, so that work can follow once all
+// of them have ended. That work is a callback: a task that the batch stores, and enqueues at most
+// once. A batch is used in three steps:
+//
+//  1. CreateBatch opens it and stores its callbacks.
+//  2. Any number of Enqueue commands add tasks, which name it in NewTask.Batch.
+//  3. CloseBatch says that the client has added all tasks. Until then, the batch cannot tell
+//     whether it is complete. CancelBatch instead closes it and cancels the remaining work.
+//
+// Each command returns a Result. Items and codes in the comments below refer to that result.
+
 // CallbackKind says when a callback of a batch is enqueued.
 type CallbackKind uint8
 
-// The kinds. Their numbers are part of the on-disk formats. Callbacks that are due together are enqueued in this order.
+// The kinds. Their numbers are part of the on-disk formats. Callbacks that are due together are
+// enqueued in this order.
 const (
 	// CallbackSuccess is enqueued when the batch is closed and all its tasks have completed.
 	CallbackSuccess CallbackKind = iota
-	// CallbackDeath is enqueued at the first dead letter, even if the batch is still open.
+	// CallbackDeath is enqueued when the first task becomes a dead letter (fails with no retry
+	// left), even if the batch is still open.
 	CallbackDeath
-	// CallbackComplete is enqueued when the batch is closed and all its tasks have ended, with any outcome.
+	// CallbackComplete is enqueued when the batch is closed and all its tasks have ended, with any
+	// outcome.
 	CallbackComplete
 
-	callbackKinds
+	callbackKinds // the number of kinds
 )
 
 var callbackNames = [callbackKinds]string{"on_success", "on_death", "on_complete"}
@@ -30,36 +46,42 @@ func (k CallbackKind) String() string {
 	return "invalid"
 }
 
-// CreateBatch creates a batch. Items[0].ID is its ID. Callbacks is indexed by CallbackKind, and its elements may be nil.
+// CreateBatch creates a batch. Items[0].ID is its ID.
 //
-// The code is Invalid if a callback has a batch or dependencies, the callbacks exceed MaxBatchCallbackBytes, or IdleTimeout is out of
-// range.
+// The code is Invalid if a callback has a batch or dependencies, the callbacks exceed
+// MaxBatchCallbackBytes, or IdleTimeout is out of range.
 type CreateBatch struct {
 	Name string
-	// IdleTimeout closes an open batch that has had no waiting, running or new tasks for this long. The maximum is MaxBatchIdle, and 0
-	// means DefaultBatchIdle.
+	// IdleTimeout closes an open batch that has had no waiting, running or new tasks for this long.
+	// The maximum is MaxBatchIdle, and 0 means DefaultBatchIdle.
 	IdleTimeout Duration
-	Callbacks   [callbackKinds]*NewTask
-	// Owner is optional and requires LevelBatchOwner.
+	// Callbacks is indexed by CallbackKind. An element is nil if there is no such callback.
+	Callbacks [callbackKinds]*NewTask
+	// Owner is optional. It requires the feature level LevelBatchOwner; see level.go.
 	Owner *BatchOwner
 
-	follows LeaseRef // not encoded; see Follow
+	follows LeaseRef // lease of the task that creates the batch, for quotas; not encoded
 }
 
-// CloseBatch closes a batch to new tasks: Items[0] = {ID}. Only a closed batch enqueues its on_success and on_complete callbacks.
+// CloseBatch closes a batch to new tasks. Items[0].ID is its ID. Only a closed batch enqueues its
+// on_success and on_complete callbacks.
 type CloseBatch struct{ ID ID }
 
-// CancelBatch closes a batch and has the following Ticks cancel its waiting and running tasks: Items[0] = {ID, Other: their number}. Dead
-// letters are kept.
+// CancelBatch closes a batch and cancels its waiting and running tasks. Dead letters are kept. A
+// batch may be too large to cancel in one log entry, so the following Tick commands do the
+// work. Items[0].ID is the batch's ID, and Items[0].Other is the number of tasks to cancel.
 type CancelBatch struct{ ID ID }
 
-// Default and maximum idle timeouts of an open batch. The client of a batch that is idle for this long has probably gone and will never
-// close it.
+// Default and maximum idle timeouts of an open batch. The client of a batch that is idle for this
+// long has probably gone and will never close it.
 const (
 	DefaultBatchIdle Duration = 7 * 24 * 3600 * second
 	MaxBatchIdle     Duration = 366 * 24 * 3600 * second
 )
 
+// encode writes Name and IdleTimeout, and then, for each CallbackKind, a boolean that says whether
+// a task follows. Owner comes last and only if it is set, so that versions that do not know the
+// field can read a command without it.
 func (c *CreateBatch) encode(b []byte) []byte {
 	b = appendBytes(b, c.Name)
 	b = appendInt(b, c.IdleTimeout)
@@ -95,16 +117,20 @@ func (c *CloseBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
 func (c *CancelBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
 
-// BatchOwner identifies the creator of a batch. The machine only stores it; the API uses it to authorize requests.
-// The zero value means that the batch has no owner.
+// BatchOwner identifies the creator of a batch. The machine only stores it; the API uses it to
+// authorize requests. The zero value means that the batch has no owner.
 type BatchOwner struct {
-	Name   string   // the name of the creator's token
+	Name   string   // the name of the creator's access token
 	Queues []string // the queue patterns on which the creator may enqueue
 }
 
-func (o *BatchOwner) isZero() bool { return o == nil || o.Name == "" && len(o.Queues) == 0 }
+// isZero reports whether there is no owner: o is nil or empty.
+func (o *BatchOwner) isZero() bool {
+	return o == nil || (o.Name == "" && len(o.Queues) == 0)
+}
 
-// clone returns a deep copy, or nil if there is no owner.
+// clone returns a copy that does not alias the input that o was decoded from, or nil if there is no
+// owner.
 func (o *BatchOwner) clone() *BatchOwner {
 	if o.isZero() {
 		return nil
@@ -112,6 +138,7 @@ func (o *BatchOwner) clone() *BatchOwner {
 	return &BatchOwner{Name: strings.Clone(o.Name), Queues: cloneNames(o.Queues)}
 }
 
+// view returns a copy for callers outside the machine, or the zero value if o is nil.
 func (o *BatchOwner) view() BatchOwner {
 	if o == nil {
 		return BatchOwner{}
@@ -127,11 +154,13 @@ func (o *BatchOwner) size() int {
 	return len(o.Name) + namesSize(o.Queues)
 }
 
+// append encodes an owner, which must not be zero.
 func (o *BatchOwner) append(b []byte) []byte {
 	b = appendBytes(b, o.Name)
 	return appendNames(b, o.Queues)
 }
 
+// readBatchOwner decodes the output of BatchOwner.append. The strings alias the reader's input.
 func readBatchOwner(r *reader) *BatchOwner {
 	o := &BatchOwner{
 		Name:   r.string(),

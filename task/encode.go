@@ -1,244 +1,29 @@
 package task
 
-// This file has the encode and decode methods of the core commands. Released encodings never
-// change; tail.go says where new fields go.
+// This file encodes the core commands for the Raft log. Most of them are declared and documented in
+// command.go. entry.go frames the encoded commands, and encode_task.go encodes the tasks in them.
+//
+// Each command has a pair of methods: encode appends its fields, and decode reads them in the same
+// order. They use the primitives of wire.go:
+//
+//	appendUint   unsigned varint
+//	appendInt    signed varint, also for times and durations
+//	appendBytes  length as an unsigned varint, then the bytes
+//	appendBool   one byte, 0 or 1
+//
+// A list is its length followed by its elements. decode returns no error, because the reader
+// remembers malformed input and the caller checks it once at the end.
+//
+// Released encodings never change: old logs are replayed, and members of different versions share
+// one log during an upgrade. A field that was added to a released command is therefore written only
+// if it is set. The reader holds exactly one command, so decode detects a trailing field by the
+// bytes that remain. New fields use tags instead; see tail.go.
 
-// Presence bits of a NewTask's optional fields, which keep the encoding of a plain task small.
-const (
-	hasRunAt = 1 << iota
-	hasLimits
-	hasTimes
-	hasUnique
-	hasFairKey
-	hasLabels
-	hasTrace
-	hasBackoff
-	hasParents
-	hasRetryOf
-	hasDispatch
-	hasGraph
-	hasBatch
-	hasOrder
-	hasSteps
-	hasAddedBy
-	hasStepRules
-	hasStepRepairs
-	hasOutside
-	hasCallback
-	hasOnFailure
-	hasFailure
-	hasScoped
+// digestMarker precedes the Digest of an Enqueue, to distinguish it from the Owner. An owner cannot
+// start with this byte, because it starts with its length and is omitted if it is empty.
+const digestMarker = 0
 
-	presenceEnd
-)
-
-func (t *NewTask) presence() uint64 {
-	var p uint64
-	set := func(bit uint64, ok bool) {
-		if ok {
-			p |= bit
-		}
-	}
-	set(hasRunAt, t.RunAt != 0 || t.Delay != 0)
-	set(hasLimits, t.MaxAttempts != 0 || t.MaxWorkerDeaths != 0)
-	set(hasTimes, t.Timeout != 0 || t.TTL != 0)
-	set(hasUnique, t.UniqueKey != "")
-	set(hasFairKey, t.FairKey != "")
-	set(hasLabels, len(t.Labels) != 0)
-	set(hasTrace, t.TraceContext != "")
-	set(hasBackoff, !t.Backoff.IsZero())
-	set(hasParents, len(t.DependsOn) != 0 || len(t.ParentsDone) != 0)
-	set(hasRetryOf, t.RetryOf != 0)
-	set(hasDispatch, t.SingletonKey != "" || t.StickyKey != "" || len(t.Require) != 0)
-	set(hasGraph, t.usesGraph())
-	set(hasBatch, t.Batch != 0)
-	set(hasOrder, t.Ordered)
-	set(hasSteps, len(t.Steps) != 0 || t.SpawnedBy != 0)
-	set(hasAddedBy, t.AddedBy != LeaseRef{})
-	set(hasStepRules, t.usesStepRules())
-	set(hasStepRepairs, t.usesStepRepairs())
-	set(hasOutside, t.outside)
-	set(hasCallback, t.repeatsCallback())
-	set(hasOnFailure, t.OnFailure.Kind != "")
-	set(hasFailure, t.Failure != nil)
-	set(hasScoped, t.Scoped)
-	return p
-}
-
-func (t *NewTask) append(b []byte) []byte {
-	p := t.presence()
-	b = appendUint(b, p)
-	b = appendBytes(b, t.Queue)
-	b = appendBytes(b, t.Kind)
-	b = appendBytes(b, t.Payload)
-	b = append(b, t.Priority)
-	if p&hasRunAt != 0 {
-		b = appendInt(b, t.RunAt)
-		b = appendInt(b, t.Delay)
-	}
-	if p&hasLimits != 0 {
-		b = appendUint(b, uint64(t.MaxAttempts))
-		b = append(b, t.MaxWorkerDeaths)
-	}
-	if p&hasTimes != 0 {
-		b = appendInt(b, t.Timeout)
-		b = appendInt(b, t.TTL)
-	}
-	if p&hasUnique != 0 {
-		b = appendBytes(b, t.UniqueKey)
-		b = append(b, byte(t.UniqueMode))
-		b = appendInt(b, t.UniqueWindow)
-		if t.UniqueMode == UniqueDebounce {
-			b = appendInt(b, t.MaxWait)
-		}
-	}
-	if p&hasFairKey != 0 {
-		b = appendBytes(b, t.FairKey)
-	}
-	if p&hasLabels != 0 {
-		b = appendLabels(b, t.Labels)
-	}
-	if p&hasTrace != 0 {
-		b = appendBytes(b, t.TraceContext)
-	}
-	if p&hasBackoff != 0 {
-		b = appendBackoff(b, t.Backoff)
-	}
-	if p&hasParents != 0 {
-		b = appendIDs(b, t.DependsOn)
-		b = appendIDs(b, t.ParentsDone)
-	}
-	if p&hasRetryOf != 0 {
-		b = appendUint(b, uint64(t.RetryOf))
-	}
-	if p&hasDispatch != 0 {
-		b = appendBytes(b, t.SingletonKey)
-		b = appendBytes(b, t.StickyKey)
-		b = appendLabels(b, t.Require)
-	}
-	if p&hasGraph != 0 {
-		b = t.appendGraph(b)
-	}
-	if p&hasBatch != 0 {
-		b = appendUint(b, uint64(t.Batch))
-	}
-	if p&hasSteps != 0 {
-		b = appendUint(b, uint64(t.SpawnedBy))
-		b = appendEntries(b, t.Steps)
-	}
-	if p&hasAddedBy != 0 {
-		b = appendUint(b, uint64(t.AddedBy.ID))
-		b = appendUint(b, t.AddedBy.Token)
-	}
-	if p&hasStepRules != 0 {
-		b = t.appendStepRules(b)
-	}
-	if p&hasStepRepairs != 0 {
-		b = t.appendStepRepairs(b)
-	}
-	if p&hasCallback != 0 {
-		b = appendUint(b, uint64(t.callbackOf))
-		b = append(b, byte(t.callback))
-	}
-	if p&hasOnFailure != 0 {
-		b = t.OnFailure.append(b)
-	}
-	if p&hasFailure != 0 {
-		b = t.Failure.append(b)
-	}
-	return b
-}
-
-func (t *NewTask) read(r *reader) {
-	p := r.uintMax(presenceEnd - 1)
-	t.Queue = r.string()
-	t.Kind = r.string()
-	t.Payload = r.bytes()
-	t.Priority = r.byteMax(priorities - 1)
-	if p&hasRunAt != 0 {
-		t.RunAt = r.int()
-		t.Delay = r.int()
-	}
-	if p&hasLimits != 0 {
-		t.MaxAttempts = r.uint16()
-		t.MaxWorkerDeaths = r.byte()
-	}
-	if p&hasTimes != 0 {
-		t.Timeout = r.int()
-		t.TTL = r.int()
-	}
-	if p&hasUnique != 0 {
-		t.UniqueKey = r.string()
-		t.UniqueMode = UniqueMode(r.byteMax(byte(uniqueModeCount - 1)))
-		t.UniqueWindow = r.int()
-		if t.UniqueMode == UniqueDebounce {
-			t.MaxWait = r.int()
-		}
-	}
-	if p&hasFairKey != 0 {
-		t.FairKey = r.string()
-	}
-	if p&hasLabels != 0 {
-		t.Labels = r.labels()
-	}
-	if p&hasTrace != 0 {
-		t.TraceContext = r.string()
-	}
-	if p&hasBackoff != 0 {
-		t.Backoff = r.backoff()
-	}
-	if p&hasParents != 0 {
-		t.DependsOn = r.ids()
-		t.ParentsDone = r.ids()
-	}
-	if p&hasRetryOf != 0 {
-		t.RetryOf = ID(r.uint())
-	}
-	if p&hasDispatch != 0 {
-		t.SingletonKey = r.string()
-		t.StickyKey = r.string()
-		t.Require = r.labels()
-	}
-	if p&hasGraph != 0 {
-		t.readGraph(r)
-	}
-	if p&hasBatch != 0 {
-		t.Batch = ID(r.uint())
-	}
-	if p&hasSteps != 0 {
-		t.SpawnedBy = ID(r.uint())
-		t.Steps = r.entries()
-	}
-	if p&hasAddedBy != 0 {
-		t.AddedBy = LeaseRef{
-			ID:    ID(r.uint()),
-			Token: r.uint(),
-		}
-	}
-	if p&hasStepRules != 0 {
-		t.readStepRules(r)
-	}
-	if p&hasStepRepairs != 0 {
-		t.readStepRepairs(r)
-	}
-	if p&hasCallback != 0 {
-		t.callbackOf = ID(r.uint())
-		t.callback = CallbackKind(r.byteMax(byte(callbackKinds - 1)))
-		if !t.repeatsCallback() {
-			r.fail()
-		}
-	}
-	if p&hasOnFailure != 0 {
-		t.OnFailure = r.failureHandler()
-	}
-	if p&hasFailure != 0 {
-		t.Failure = r.failedTask()
-	}
-	t.Ordered = p&hasOrder != 0
-	t.outside = p&hasOutside != 0
-	t.Scoped = p&hasScoped != 0
-}
-
+// encode ends with two optional fields, Digest and Owner, either of which may be absent.
 func (c *Enqueue) encode(b []byte) []byte {
 	b = appendUint(b, c.Producer)
 	b = appendUint(b, c.Sequence)
@@ -248,8 +33,8 @@ func (c *Enqueue) encode(b []byte) []byte {
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
 	}
-	if c.Digest != 0 { // no owner starts with a zero, because none is empty
-		b = append(b, 0)
+	if c.Digest != 0 {
+		b = append(b, digestMarker)
 		b = appendUint(b, c.Digest)
 	}
 	return appendOwner(b, c.Owner)
@@ -264,19 +49,15 @@ func (c *Enqueue) decode(r *reader) {
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
-	if len(r.b) > 0 && r.b[0] == 0 {
-		r.byte()
+	if len(r.b) > 0 && r.b[0] == digestMarker {
+		r.byte() // skip the marker
 		c.Digest = r.uint()
-		if c.Digest == 0 {
+		if c.Digest == 0 { // encode would have omitted it
 			r.fail()
 		}
 	}
 	c.Owner = r.owner()
 }
-
-// minNewTask is the smallest encoding of a NewTask: one byte each for the presence bits, queue,
-// kind, payload and priority. It bounds the allocation that a corrupt count can cause.
-const minNewTask = 5
 
 func (c *OpenProducer) encode(b []byte) []byte {
 	b = appendBytes(b, c.Name)
@@ -288,9 +69,15 @@ func (c *OpenProducer) decode(r *reader) {
 	c.Owner = r.owner()
 }
 
-// limitedWeight is added to an encoded weight to indicate that MaxRunning follows.
-const limitedWeight = 1 << 16
+const (
+	// maxRunningFollows is set in the encoded weight of a QueueWeight if MaxRunning follows. It is
+	// the first bit above the 16 bits of the weight.
+	maxRunningFollows = 1 << 16
+	// maxEncodedWeight is the highest weight, with maxRunningFollows set.
+	maxEncodedWeight = maxRunningFollows<<1 - 1
+)
 
+// encode ends with TTL and Local, which are omitted if neither is set.
 func (c *OpenSession) encode(b []byte) []byte {
 	b = appendBytes(b, c.Worker)
 	b = appendBytes(b, c.Pool)
@@ -298,7 +85,7 @@ func (c *OpenSession) encode(b []byte) []byte {
 	for _, q := range c.Queues {
 		b = appendBytes(b, q.Queue)
 		if q.MaxRunning > 0 {
-			b = appendUint(b, uint64(q.Weight)|limitedWeight)
+			b = appendUint(b, uint64(q.Weight)|maxRunningFollows)
 			b = appendUint(b, uint64(q.MaxRunning))
 		} else {
 			b = appendUint(b, uint64(q.Weight))
@@ -323,9 +110,9 @@ func (c *OpenSession) decode(r *reader) {
 	for i := range c.Queues {
 		q := &c.Queues[i]
 		q.Queue = r.string()
-		weight := r.uintMax(limitedWeight<<1 - 1)
+		weight := r.uintMax(maxEncodedWeight)
 		q.Weight = uint16(weight)
-		if weight >= limitedWeight {
+		if weight >= maxRunningFollows {
 			q.MaxRunning = r.uint16()
 		}
 	}
@@ -337,7 +124,8 @@ func (c *OpenSession) decode(r *reader) {
 	if len(r.b) > 0 {
 		c.TTL = r.int()
 		c.Local = r.bool()
-		if c.TTL < 0 || c.TTL == 0 && !c.Local {
+		unset := c.TTL == 0 && !c.Local // encode would have omitted both
+		if c.TTL < 0 || unset {
 			r.fail()
 		}
 	}
@@ -411,6 +199,13 @@ func (c *Lease) decode(r *reader) {
 	c.Max = r.uint32()
 }
 
+// encode writes the list of outcomes. The kind of an outcome determines which fields it has:
+//
+//	every kind            ID, Token, Kind (with UsedSteps in its high bit), Session, Data
+//	all but a completion  Delay, Revoke, and Hold if it is set
+//	a suspension          Await, flags
+//
+// If any outcome has MissedSteps, those of each outcome follow the list.
 func (c *Finish) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Outcomes)))
 	for i := range c.Outcomes {
@@ -457,12 +252,13 @@ func (c *Finish) decode(r *reader) {
 	c.readMissedSteps(r)
 }
 
-// The flags of an encoded suspension.
+// Bits of the byte that ends an outcome of the kind OutcomeSuspend.
 const (
-	suspendFirst = 1 << iota
-	suspendShielded
+	suspendFirst    = 1 << iota // Outcome.First
+	suspendShielded             // Outcome.Shielded
 )
 
+// suspensionFlags packs First and Shielded into one byte.
 func (o *Outcome) suspensionFlags() (flags byte) {
 	if o.First {
 		flags |= suspendFirst
@@ -476,6 +272,9 @@ func (o *Outcome) suspensionFlags() (flags byte) {
 // minOutcome is the smallest encoding of an Outcome: one byte each for the ID, token, kind, session
 // and data.
 const minOutcome = 5
+
+// maxPercent is the highest Percent of a progress report.
+const maxPercent = 100
 
 func (c *Progress) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Items)))
@@ -494,7 +293,7 @@ func (c *Progress) decode(r *reader) {
 		c.Items[i] = ProgressItem{
 			ID:      ID(r.uint()),
 			Token:   r.uint(),
-			Percent: r.byteMax(100),
+			Percent: r.byteMax(maxPercent),
 			Message: r.string(),
 		}
 	}
@@ -581,6 +380,7 @@ func (c *Move) decode(r *reader) {
 	c.IDs = r.ids()
 }
 
+// encode ends with the settings that are stored as tagged fields; see tail.go.
 func (c *SetQueue) encode(b []byte) []byte {
 	b = appendBytes(b, c.Queue)
 	b = appendUint(b, uint64(c.Fields))
@@ -628,6 +428,8 @@ func (c *InstallImage) decode(r *reader) {
 	c.Adopt.read(r)
 }
 
+// encode nests the wrapped command with its own frame, so that decode can find where that command
+// ends and the optional Owner begins.
 func (c *Request) encode(b []byte) []byte {
 	b = appendBytes(b, c.ID)
 	b = AppendCommand(b, c.Command)

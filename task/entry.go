@@ -2,14 +2,32 @@ package task
 
 import "encoding/binary"
 
-// Header begins every log entry.
+// This file defines the format of an entry: the data of one Raft log entry. The proposer, the
+// member that writes the entry, calls AppendHeader and then AppendCommand for each command. Every
+// member decodes the entry when it applies it.
+//
+// An entry is a header followed by zero or more frames, one per command. Sizes are in bytes,
+// integers are big-endian, and the version says which fields in brackets are present:
+//
+//	header  version (1) | Time (8) | Seed (8) | Node (8) | Seq (8) | [Timeline (8)] | [Jump (8)]
+//	frame   opcode (1) | length of the body (4) | body
+//
+// The opcode identifies the command's type (opcode.go), whose encode method writes the body. A
+// command may also have a tail of tagged optional fields (tail.go). Its frame is then nested in a
+// second one, which leaves the encoding of the body unchanged:
+//
+//	opTail (1) | length (4) | frame of the command | tail
+
+// Header begins every log entry. It carries the time and the randomness for the commands, so that
+// all members apply them with the same input.
 type Header struct {
 	Time Time   // the proposer's clock
-	Seed uint64 // for jitter
+	Seed uint64 // seeds the random jitter of delays
 	Node uint64 // the proposer's random incarnation
 	Seq  uint64 // the proposer's entry counter; Node and Seq identify the entry
-	// Timeline is the proposer's timeline, or AnyTimeline. A state in a later timeline refuses the
-	// entry with ErrRestored.
+	// Timeline is the timeline of the proposer's state, or AnyTimeline. Restoring a backup starts a
+	// new timeline. A state in a later timeline refuses the entry with ErrRestored, because the
+	// entry was built for a state that has been replaced.
 	Timeline uint64
 	// Jump is the time to which the proposer's clock last jumped forward, or 0. Every entry repeats
 	// it, because any entry may be lost. It requires LevelJumps.
@@ -20,6 +38,7 @@ type Header struct {
 // feature level to at least LevelFeatures, so every member that encounters that version can read
 // it.
 const (
+	// entryVersion is the version of a header without a timeline.
 	entryVersion = 1
 	// timelineVersion appends a nonzero timeline to the header.
 	timelineVersion = 2
@@ -27,6 +46,7 @@ const (
 	jumpFlag = 0x10
 )
 
+// version returns the first byte of the encoded header, which says which optional fields it has.
 func (h Header) version() byte {
 	flag := byte(b2i(h.Jump != 0)) * jumpFlag
 	if h.Timeline != 0 {
@@ -35,8 +55,7 @@ func (h Header) version() byte {
 	return entryVersion | flag
 }
 
-// commandOverhead is the size of the opcode and length that precede a command's body. Together they
-// are the command's frame.
+// commandOverhead is the size of the opcode and the length that precede the body of a frame.
 const commandOverhead = 1 + 4
 
 // AppendHeader begins an entry at the end of b.
@@ -55,7 +74,7 @@ func AppendHeader(b []byte, h Header) []byte {
 	return b
 }
 
-// AppendCommand adds a command to an entry.
+// AppendCommand adds a command, with its tail if it has one, to the entry that ends with b.
 func AppendCommand(b []byte, c Command) []byte {
 	var tail []byte
 	if t, ok := c.(tailed); ok {
@@ -88,7 +107,7 @@ func endFrame(b []byte, start int) []byte {
 	return b
 }
 
-// ReadHeader reads an entry's header.
+// ReadHeader decodes an entry's header without examining its commands.
 func ReadHeader(entry []byte) (Header, error) {
 	h, _, err := splitHeader(entry)
 	return h, err
@@ -110,13 +129,15 @@ func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 	if version&jumpFlag != 0 {
 		h.Jump = Time(r.fixed64())
 	}
-	if r.bad || version != h.version() { // the encoding is unique
+	// The comparison rejects an unknown version, and an optional field that is present but zero.
+	if r.bad || version != h.version() {
 		return Header{}, nil, errCorrupt
 	}
 	return h, r.b, nil
 }
 
-// ReadEntry reads a whole entry. The commands alias its bytes.
+// ReadEntry decodes a whole entry. The commands alias its bytes, which must not change while the
+// commands are in use.
 func ReadEntry(entry []byte) (Header, []Command, error) { return readEntry(entry, nil) }
 
 // Enqueued returns the number of tasks in an entry's Enqueue and EnqueueGraph commands, including
@@ -139,16 +160,16 @@ func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 	if err != nil {
 		return Header{}, nil, err
 	}
-	var cs []Command
+	var commands []Command
 	for len(b) > 0 {
 		c, rest, err := readCommand(b, spare, 0)
 		if err != nil {
 			return Header{}, nil, err
 		}
-		cs = append(cs, c)
+		commands = append(commands, c)
 		b = rest
 	}
-	return h, cs, nil
+	return h, commands, nil
 }
 
 // CheckCommands verifies that encoded commands can be decoded. Once committed, an undecodable
@@ -177,8 +198,9 @@ func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, 
 
 // encodedCommand holds the parts of a command's encoding. op is 0 if the frames are malformed.
 type encodedCommand struct {
-	op         opcode
-	body, tail []byte
+	op   opcode // of the command itself, not of an enclosing opTail frame
+	body []byte
+	tail []byte // empty if the command has none
 }
 
 // splitCommand returns the first command in b, and the remaining bytes.
@@ -188,7 +210,7 @@ func splitCommand(b []byte) (e encodedCommand, rest []byte) {
 		return e, rest
 	}
 	e.op, e.body, e.tail = splitFrame(e.body)
-	if len(e.tail) == 0 {
+	if len(e.tail) == 0 { // AppendCommand never writes an empty tail
 		return encodedCommand{}, nil
 	}
 	return e, rest
@@ -209,7 +231,8 @@ func splitFrame(b []byte) (op opcode, body, rest []byte) {
 	return op, b[:n:n], b[n:]
 }
 
-// decode reads the body and the tail into c.
+// decode reads the body and the tail into c. It returns errCorrupt if either is malformed or has
+// bytes left over.
 func (e *encodedCommand) decode(c Command, r *reader) error {
 	r.b = e.body
 	c.decode(r)
@@ -225,14 +248,15 @@ func (e *encodedCommand) decode(c Command, r *reader) error {
 	return r.done()
 }
 
-// command decodes the command that is nested in a wrapper with opcode kind. Each kind of wrapper
-// may occur only once in a nesting.
-func (r *reader) command(kind opcode) Command {
-	if e, _ := splitCommand(r.b); e.op == kind || e.op == r.carrier {
+// command decodes the command that is nested in a wrapper, a Request or an Audited, whose opcode is
+// given. Each type of wrapper may occur only once in a nesting, which bounds the recursion on
+// corrupt input.
+func (r *reader) command(wrapper opcode) Command {
+	if e, _ := splitCommand(r.b); e.op == wrapper || e.op == r.carrier {
 		r.fail()
 		return nil
 	}
-	c, rest, err := readCommand(r.b, r.spare, kind)
+	c, rest, err := readCommand(r.b, r.spare, wrapper)
 	if err != nil {
 		r.fail()
 		return nil
@@ -248,16 +272,16 @@ const maxSpareTasks = 4096
 // is retained after its entry is applied.
 type spareTasks struct {
 	all  []NewTask
-	used int
+	used int // all[:used] belongs to the current entry
 }
 
-// take returns n empty tasks.
+// take returns n zeroed tasks, which are valid until reset. If s is nil, it allocates them.
 func (s *spareTasks) take(n int) []NewTask {
 	if s == nil || n > maxSpareTasks {
 		return make([]NewTask, n)
 	}
 	if s.used+n > len(s.all) {
-		// The tasks in use keep the old array.
+		// Nothing is copied: the commands that were already decoded keep the old array.
 		size := min(max(n, 2*len(s.all)), maxSpareTasks)
 		s.all = make([]NewTask, size)
 		s.used = 0

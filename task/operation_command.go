@@ -2,6 +2,23 @@ package task
 
 import "slices"
 
+// This file declares bulk operations, their commands and the encoding of those commands in the log.
+// operation.go applies them.
+//
+// A bulk operation cancels, retries or deletes all tasks that match a selection. There may be too
+// many for one log entry, so it proceeds in steps:
+//
+//  1. StartOperation stores an OperationPlan: the action and the selection.
+//  2. The leader scans the tasks from the operation's cursor, and proposes a StepOperation that
+//     lists the matches. Applying it changes those tasks and advances the cursor. The cursor is
+//     replicated, so a new leader continues where the previous one stopped.
+//  3. The operation ends with the step that completes the scan, or with AbortOperation.
+//
+// A bulk retry can have a canary: it first retries a few tasks, and stops if too many of them fail
+// again, which suggests that the cause has not been fixed.
+//
+// Each command returns a Result. Items and codes in the comments below refer to that result.
+
 // OperationAction is the change that a bulk operation applies to matching tasks.
 type OperationAction uint8
 
@@ -27,8 +44,9 @@ func (a OperationAction) String() string {
 	return "invalid"
 }
 
-// CoversAt is Covers with the states that a feature level adds. From LevelStepRepairs, a retry also applies to blocked tasks, because a task
-// that waits for a signal or a child may be retrying a step too.
+// CoversAt returns the task states to which the action applies at a feature level (level.go). From
+// LevelStepRepairs, a retry also applies to blocked tasks, because a task that waits for a signal
+// or a child may be retrying a step too.
 func (a OperationAction) CoversAt(level uint32) []State {
 	if a == OperationRetry && level >= LevelStepRepairs {
 		return []State{Scheduled, Blocked, DeadLetter}
@@ -56,19 +74,27 @@ type OperationState uint8
 const (
 	// OperationRunning means that the operation is visiting tasks.
 	OperationRunning OperationState = iota
-	// OperationWaiting means that the operation waits for the results of its canary, the tasks that it changed first.
+	// OperationWaiting means that the operation waits for the results of its canary, the tasks that
+	// it changed first.
 	OperationWaiting
 	// OperationDone means that the operation has visited all tasks with IDs below its own.
 	OperationDone
 	// OperationAborted means that a request ended the operation.
 	OperationAborted
-	// OperationStopped means that too many canary tasks failed again, or that the filter cannot be evaluated.
+	// OperationStopped means that too many canary tasks failed again, or that the filter cannot be
+	// evaluated.
 	OperationStopped
 
 	operationStateCount
 )
 
-var operationStateNames = [operationStateCount]string{"running", "waiting_canary", "done", "aborted", "stopped"}
+var operationStateNames = [operationStateCount]string{
+	OperationRunning: "running",
+	OperationWaiting: "waiting_canary",
+	OperationDone:    "done",
+	OperationAborted: "aborted",
+	OperationStopped: "stopped",
+}
 
 // String returns the name that users see.
 func (s OperationState) String() string {
@@ -86,25 +112,30 @@ type OperationPlan struct {
 	Action OperationAction
 	Queue  string // empty matches all queues
 	Kind   string // empty matches all kinds
-	// States selects tasks by state. It must be a subset of the action's CoversAt, and must not mix live and finished states.
+	// States selects tasks by state. It must be a subset of the action's CoversAt, and must not mix
+	// live and finished states.
 	States []State
 	Filter string // CEL expression that the proposer evaluates; empty matches all tasks
 	Name   string // who started it, or why
 	// Expected is the approximate number of matching tasks, counted before the start.
 	Expected uint64
 	Rate     uint32 // maximum tasks per second; 0 is unlimited
-	// CanaryWait enables a canary if it is not 0. The operation first changes one task, and then one percent of Expected. After each of
-	// these stages, it waits up to CanaryWait for the tasks to end or fail an attempt.
+	// CanaryWait enables a canary if it is not 0. The operation first changes one task, and then
+	// one percent of Expected. After each of these stages, it waits up to CanaryWait for the tasks
+	// to end or fail an attempt.
 	CanaryWait Duration
-	// CanaryFailures is the share of canary tasks that may fail again, in thousandths. A larger share stops the operation.
+	// CanaryFailures is the share of canary tasks that may fail again, in thousandths. A larger
+	// share stops the operation.
 	CanaryFailures uint16
 }
 
-// RetriesBlocked reports whether the plan is a retry that selects blocked tasks. It should select only those that are retrying a step.
+// RetriesBlocked reports whether the plan is a retry that selects blocked tasks. It should select
+// only those that are retrying a step.
 func (p *OperationPlan) RetriesBlocked() bool {
 	return p.Action == OperationRetry && slices.Contains(p.States, Blocked)
 }
 
+// level returns the lowest feature level at which the plan is valid.
 func (p *OperationPlan) level() uint32 {
 	if p.RetriesBlocked() {
 		return LevelStepRepairs
@@ -112,44 +143,53 @@ func (p *OperationPlan) level() uint32 {
 	return LevelFeatures
 }
 
-// Finished reports whether the plan selects finished tasks.
+// Finished reports whether the plan selects finished tasks. The first state decides, because a plan
+// does not mix live and finished states.
 func (p *OperationPlan) Finished() bool { return len(p.States) > 0 && p.States[0].Finished() }
 
-// OperationCursor is the position of an operation in its scan. Live tasks are ordered by ID, and finished tasks by queue and then by their
-// sequence in the queue's history. The cursor does not say which order it refers to; OperationPlan.Finished does. For example:
+// OperationCursor is the position of an operation in its scan. Live tasks are ordered by ID, and
+// finished tasks by queue and then by their sequence in the queue's history. The cursor does not
+// say which order it refers to; OperationPlan.Finished does. For example:
 //
 //	live      {A: 70, B: 0}   the tasks with IDs above 70 remain, oldest first
 //	live      {A: 70, B: 1}   the tasks with IDs below 70 remain, newest first
 //	finished  {A: 3, B: 12}   queue 3 remains from sequence 12, and then the queues with higher numbers
 //
-// The zero value starts a forward scan. A backward scan starts at the operation's own ID, which is above those of all its tasks. A cursor
-// is a bound, so it stays valid if the task at that position is deleted.
+// The zero value starts a forward scan. A backward scan starts at the operation's own ID, which is
+// above those of all its tasks. A cursor is a bound, so it stays valid if the task at that position
+// is deleted.
 //
-// Invariant: the cursor of an operation moves only in the StepOperation that changes the tasks that it passes, and only if the step's From
-// equals it. A step that is proposed twice, as after a change of leader, therefore changes its tasks once.
+// Invariant: the cursor of an operation moves only in the StepOperation that changes the tasks that
+// it passes, and only if the step's From equals it. A step that is proposed twice, as after a
+// change of leader, therefore changes its tasks once.
 type OperationCursor struct {
-	// A is the ID of the last live task that was visited, or the number of the queue whose finished tasks are being visited.
+	// A is the ID of the last live task that was visited, or the number of the queue whose finished
+	// tasks are being visited.
 	A uint64
-	// B is the direction for live tasks, 0 or cursorBackwards, which is fixed for the whole scan. For finished tasks, it is the first
-	// sequence of queue A that has not been visited.
+	// B is the direction for live tasks, 0 or cursorBackwards, which is fixed for the whole scan.
+	// For finished tasks, it is the first sequence of queue A that has not been visited.
 	B uint64
 }
 
-// cursorBackwards is the value of B when live tasks are visited from newest to oldest. Cancellations and deletions use this order to remove
-// a task before its parents, so that the task neither dies nor starts because a parent was removed first. Retries go forwards, so that a
-// task waits for the parents that were retried before it.
+// cursorBackwards is the value of B when live tasks are visited from newest to oldest.
+// Cancellations and deletions use this order to remove a task before its parents, so that the task
+// neither dies nor starts because a parent was removed first. Retries go forwards, so that a task
+// waits for the parents that were retried before it.
 const cursorBackwards = 1
 
 // Backwards reports whether a cursor over live tasks goes from the newest to the oldest.
 func (c OperationCursor) Backwards() bool { return c.B == cursorBackwards }
 
 // BackwardsFrom returns a cursor over the live tasks with IDs less than id, newest first.
-func BackwardsFrom(id ID) OperationCursor { return OperationCursor{A: uint64(id), B: cursorBackwards} }
+func BackwardsFrom(id ID) OperationCursor {
+	return OperationCursor{A: uint64(id), B: cursorBackwards}
+}
 
-// Operation is a copy of a bulk operation: a change to many tasks that the leader applies in steps, and that continues across leader
-// changes.
+// Operation is a copy of a bulk operation: a change to many tasks that the leader applies in steps,
+// and that continues across leader changes.
 //
-// Its ID comes from the task ID sequence. It affects the tasks with lower IDs that match when they are visited.
+// Its ID comes from the task ID sequence. It affects the tasks with lower IDs that match when they
+// are visited.
 type Operation struct {
 	ID ID
 	OperationPlan
@@ -158,17 +198,20 @@ type Operation struct {
 
 	Visited uint64 // tasks examined
 	Matched uint64 // sum of Changed, Skipped and Failed
-	Changed uint64
+	Changed uint64 // tasks to which the action was applied
 	Skipped uint64 // tasks that changed state between the visit and the step
-	Failed  uint64
+	Failed  uint64 // tasks that could not be changed; see Errors
 
 	// Stage is 1 or 2 during the canary, and 3 afterwards.
 	Stage uint8
-	// Canary lists the tasks that the current canary stage has changed. CanarySetbacks has each task's sum of failures and worker deaths at
-	// that time, or a higher mark once a task with a journal has failed again.
-	Canary         []ID
+	// Canary lists the tasks that the current canary stage has changed.
+	Canary []ID
+	// CanarySetbacks[i] is the sum of the failures and worker deaths of Canary[i] when it was
+	// retried, so a higher sum shows that it has failed again. For a task with durable steps, a new
+	// failure replaces the value with canaryAttemptFailed or canaryStepFailed.
 	CanarySetbacks []uint32
-	// CanaryTasks is the size of the last evaluated canary stage, and CanaryFailed is how many of its tasks failed again.
+	// CanaryTasks is the size of the last evaluated canary stage, and CanaryFailed is how many of
+	// its tasks failed again.
 	CanaryTasks, CanaryFailed uint32
 
 	Errors []OperationError // the first maxOperationErrors
@@ -180,21 +223,25 @@ type Operation struct {
 	NextAt    Time // when the rate allows the next step, or when the canary wait ends
 }
 
-// OperationError identifies a task that an operation could not change. The code is Invalid if the filter could not be evaluated for it.
+// OperationError identifies a task that an operation could not change. The code is Invalid if the
+// filter could not be evaluated for it.
 type OperationError struct {
 	ID    ID
 	Code  Code
 	State State
 }
 
-// StartOperation starts a bulk operation. Items[0].ID is its ID. The code is Invalid if the plan is inconsistent.
+// StartOperation starts a bulk operation. Items[0].ID is its ID. The code is Invalid if the plan is
+// inconsistent.
 type StartOperation struct {
 	Plan OperationPlan
-	// Team, if not empty, may use the reserve beyond MaxOperations. It holds the unfinished operations on its queues.
+	// Team is the caller's team, or empty. Once MaxOperations operations are unfinished, a team
+	// that has few of them on its queues may still start one, from a reserve; see MayTake.
 	Team Team
 }
 
-// OperationTask is a task to change, with the state in which it matched. Queue and Sequence locate a finished task in the history.
+// OperationTask is a task to change, with the state in which it matched. Queue and Sequence locate
+// a finished task in the history.
 type OperationTask struct {
 	ID       ID
 	State    State
@@ -202,22 +249,24 @@ type OperationTask struct {
 	Sequence uint64
 }
 
-// StepOperation changes the tasks that matched between two cursors. It is ignored with the code WrongState unless the operation's cursor is
-// From, so each step is applied once. Tasks that have since changed state are skipped.
+// StepOperation changes the tasks that matched between two cursors. It is ignored with the code
+// WrongState unless the operation's cursor is From, so each step is applied once. Tasks that have
+// since changed state are skipped.
 //
-// In the state OperationWaiting, a step changes no tasks and evaluates the canary instead. It is ignored while the canary wait has not
-// elapsed and some canary task has neither ended nor failed an attempt.
+// In the state OperationWaiting, a step changes no tasks and evaluates the canary instead. It is
+// ignored while the canary wait has not elapsed and some canary task has neither ended nor failed
+// an attempt.
 type StepOperation struct {
 	ID       ID
 	From, To OperationCursor
-	Visited  uint64
+	Visited  uint64          // tasks examined between the cursors, including those that did not match
 	Tasks    []OperationTask // at most Operation.StageLeft
 	Failed   []ID            // tasks for which the filter couldn't be evaluated; at most MaxOperationStep
 	End      bool            // no tasks remain after To
 }
 
-// AbortOperation ends an operation. The leader sets Why when it cannot continue the operation, which then ends as OperationStopped instead
-// of OperationAborted.
+// AbortOperation ends an operation. The leader sets Why when it cannot continue the operation,
+// which then ends as OperationStopped instead of OperationAborted.
 type AbortOperation struct {
 	ID  ID
 	Why string // at most 1 KiB
@@ -226,7 +275,8 @@ type AbortOperation struct {
 const (
 	// MaxOperationStep is how many tasks one step may change.
 	MaxOperationStep = 512
-	// MaxOperations is how many unfinished operations there may be, apart from the reserve.
+	// MaxOperations is how many unfinished operations there may be, apart from the reserve; see
+	// StartOperation.Team.
 	MaxOperations = 100
 	// MaxCanary is the maximum number of tasks in the second canary stage.
 	MaxCanary = 1000
@@ -236,14 +286,15 @@ const (
 	operationKept      = 7 * 24 * 3600 * second
 	// maxOperationErrors is how many errors of an operation are kept.
 	maxOperationErrors = 10
-	maxOperationWhy    = 1 << 10
+	// maxOperationWhy is how much of AbortOperation.Why is kept, in bytes.
+	maxOperationWhy = 1 << 10
 )
 
-// The stages of an operation.
+// The values of Operation.Stage. An operation without a canary starts at stageAll.
 const (
-	stageOne = iota + 1
-	stagePart
-	stageAll
+	stageOne     = iota + 1 // a canary of one task
+	stagePercent            // a canary of one percent of the expected tasks, from 1 to MaxCanary
+	stageAll                // all remaining tasks
 )
 
 // StageLimit returns how many tasks the current stage may change, or 0 if there is no limit.
@@ -251,8 +302,9 @@ func (o *Operation) StageLimit() int {
 	switch o.Stage {
 	case stageOne:
 		return 1
-	case stagePart:
-		return int(min(max(o.Expected/100, 1), MaxCanary))
+	case stagePercent:
+		onePercent := max(o.Expected/100, 1)
+		return int(min(onePercent, MaxCanary))
 	}
 	return 0
 }
@@ -265,6 +317,8 @@ func (o *Operation) StageLeft() int {
 	return MaxOperationStep
 }
 
+// append encodes the plan's fields in the order of their declaration. StartOperation and the
+// operation's record in the state file share this format.
 func (p *OperationPlan) append(b []byte) []byte {
 	b = append(b, byte(p.Action))
 	b = appendBytes(b, p.Queue)
@@ -281,6 +335,7 @@ func (p *OperationPlan) append(b []byte) []byte {
 	return appendUint(b, uint64(p.CanaryFailures))
 }
 
+// read decodes the output of append. OperationPlan.check validates the result.
 func (p *OperationPlan) read(r *reader) {
 	p.Action = OperationAction(r.byteMax(byte(operationActionCount - 1)))
 	p.Queue = r.string()
@@ -302,6 +357,7 @@ func (c OperationCursor) append(b []byte) []byte {
 	return appendUint(b, c.B)
 }
 
+// operationCursor decodes the output of OperationCursor.append.
 func (r *reader) operationCursor() OperationCursor {
 	return OperationCursor{
 		A: r.uint(),
@@ -309,6 +365,7 @@ func (r *reader) operationCursor() OperationCursor {
 	}
 }
 
+// encode writes the plan, and then Team unless it is empty.
 func (c *StartOperation) encode(b []byte) []byte {
 	b = c.Plan.append(b)
 	return appendOwner(b, string(c.Team))
@@ -319,6 +376,7 @@ func (c *StartOperation) decode(r *reader) {
 	c.Team = Team(r.owner())
 }
 
+// encode writes Queue and Sequence only for finished tasks, because an ID locates a live task.
 func (c *StepOperation) encode(b []byte) []byte {
 	b = appendUint(b, uint64(c.ID))
 	b = c.From.append(b)
@@ -337,7 +395,8 @@ func (c *StepOperation) encode(b []byte) []byte {
 	return appendBool(b, c.End)
 }
 
-// minOperationTask is the smallest encoding of an OperationTask.
+// minOperationTask is the smallest encoding of an OperationTask: one byte each for ID and State. It
+// bounds the allocation that a corrupt count can cause.
 const minOperationTask = 2
 
 func (c *StepOperation) decode(r *reader) {

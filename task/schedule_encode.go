@@ -1,7 +1,27 @@
 package task
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
+// This file encodes the commands of schedules for the Raft log, with the primitives of wire.go.
+// schedule_command.go declares the commands and documents their fields.
+//
+// A schedule's terms are its ScheduleSpec and SchedulePolicy: when and how it fires, as opposed to
+// its template, which says what it enqueues. The log and the state file store them alike:
+//
+//	spec           Expression, TimeZone, Jitter, Start, End
+//	policy         Misfire, CatchUp, Grace, Overlap, Ledger
+//	presence bits  only if optionalTermsFollow is set in Misfire
+//	optional       Dialect; MaxRuns and MaxFailures; Deadline (each only if its bit is set)
+//
+// Several fields were added after their command was released. Each is announced by an unused bit of
+// an older field, so a command that does not set it keeps the bytes that older versions can read.
+// The constants named Level say from which feature level (level.go) a field may be set. New fields
+// use tags instead; see tail.go.
+
+// append encodes the fields that every spec has. appendTerms adds the optional Dialect.
 func (s *ScheduleSpec) append(b []byte) []byte {
 	b = appendBytes(b, s.Expression)
 	b = appendBytes(b, s.TimeZone)
@@ -18,6 +38,7 @@ func (s *ScheduleSpec) read(r *reader) {
 	s.End = r.int()
 }
 
+// append encodes the fields that every policy has. appendTerms adds the optional ones.
 func (p *SchedulePolicy) append(b []byte) []byte {
 	b = append(b, byte(p.Misfire))
 	b = appendUint(b, uint64(p.CatchUp))
@@ -27,42 +48,45 @@ func (p *SchedulePolicy) append(b []byte) []byte {
 }
 
 // read decodes the basic fields of the policy, and reports whether optional fields follow.
-func (p *SchedulePolicy) read(r *reader) (more bool) {
+func (p *SchedulePolicy) read(r *reader) (hasOptional bool) {
 	misfire := r.byte()
-	p.Misfire = MisfirePolicy(misfire &^ moreTerms)
+	p.Misfire = MisfirePolicy(misfire &^ optionalTermsFollow)
 	if p.Misfire >= misfireCount {
 		r.fail()
 	}
-	p.CatchUp = uint32(r.uintMax(1<<32 - 1))
+	p.CatchUp = r.uint32()
 	p.Grace = r.int()
 	p.Overlap = OverlapPolicy(r.byteMax(byte(overlapCount - 1)))
-	p.Ledger = uint32(r.uintMax(1<<32 - 1))
-	return misfire&moreTerms != 0
+	p.Ledger = r.uint32()
+	return misfire&optionalTermsFollow != 0
 }
 
-// moreTerms is set in the encoded misfire policy if optional fields follow. Without them, the encoding is the same as below
-// LevelScheduleTerms.
-const moreTerms = 0x80
+// optionalTermsFollow is set in the encoded misfire policy if optional fields follow. Without them,
+// the encoding is the same as below LevelScheduleTerms.
+const optionalTermsFollow = 0x80
 
-// Presence bits of a schedule's optional fields ("terms"), which require LevelScheduleTerms.
+// Presence bits of the optional terms, which require LevelScheduleTerms. hasGroup and hasExpandAll
+// are booleans, so no value follows them.
 const (
-	hasDialect = 1 << iota
-	hasEnd
+	hasDialect   = 1 << iota
+	hasRunLimits // MaxRuns and MaxFailures
 	hasGroup     // the template is a TaskGroup
 	hasExpandAll // requires LevelScheduleCalendar
 	hasDeadline  // requires LevelScheduleHealth
 
-	termsEnd
+	termsEnd // the lowest unassigned bit
 )
 
-func termsPresence(s *ScheduleSpec, p *SchedulePolicy, group bool) (has uint64) {
+// termsPresence returns the presence bits of the optional terms that are set. isGroup means that
+// the template is a TaskGroup instead of a single task.
+func termsPresence(s *ScheduleSpec, p *SchedulePolicy, isGroup bool) (has uint64) {
 	if s.Dialect != DialectFirst {
 		has |= hasDialect
 	}
 	if p.MaxRuns != 0 || p.MaxFailures != 0 {
-		has |= hasEnd
+		has |= hasRunLimits
 	}
-	if group {
+	if isGroup {
 		has |= hasGroup
 	}
 	if p.ExpandAll {
@@ -75,51 +99,54 @@ func termsPresence(s *ScheduleSpec, p *SchedulePolicy, group bool) (has uint64) 
 }
 
 // appendTerms encodes a schedule's spec and policy, and whether its template is a TaskGroup.
-func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, group bool) []byte {
+func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, isGroup bool) []byte {
 	b = s.append(b)
-	at := len(b)
+	misfireAt := len(b) // the policy starts with Misfire
 	b = p.append(b)
-	more := termsPresence(s, p, group)
-	if more == 0 {
+	present := termsPresence(s, p, isGroup)
+	if present == 0 {
 		return b
 	}
-	b[at] |= moreTerms
-	b = appendUint(b, more)
-	if more&hasDialect != 0 {
+	b[misfireAt] |= optionalTermsFollow
+	b = appendUint(b, present)
+	if present&hasDialect != 0 {
 		b = append(b, byte(s.Dialect))
 	}
-	if more&hasEnd != 0 {
+	if present&hasRunLimits != 0 {
 		b = appendUint(b, uint64(p.MaxRuns))
 		b = appendUint(b, uint64(p.MaxFailures))
 	}
-	if more&hasDeadline != 0 {
+	if present&hasDeadline != 0 {
 		b = appendInt(b, p.Deadline)
 	}
 	return b
 }
 
-func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
+// readTerms decodes the output of appendTerms into s and p, which must be zero. It reports whether
+// the template is a TaskGroup.
+func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (isGroup bool) {
 	s.read(r)
 	if !p.read(r) {
 		return false
 	}
-	more := r.uintMax(termsEnd - 1)
-	if more&hasDialect != 0 {
+	present := r.uintMax(termsEnd - 1)
+	if present&hasDialect != 0 {
 		s.Dialect = ScheduleDialect(r.byteMax(byte(dialectCount - 1)))
 	}
-	if more&hasEnd != 0 {
-		p.MaxRuns = uint32(r.uintMax(1<<32 - 1))
-		p.MaxFailures = uint32(r.uintMax(1<<32 - 1))
+	if present&hasRunLimits != 0 {
+		p.MaxRuns = r.uint32()
+		p.MaxFailures = r.uint32()
 	}
-	if more&hasDeadline != 0 {
+	if present&hasDeadline != 0 {
 		p.Deadline = r.int()
 	}
-	group = more&hasGroup != 0
-	p.ExpandAll = more&hasExpandAll != 0
-	if more == 0 || more != termsPresence(s, p, group) { // the encoding must be canonical
+	isGroup = present&hasGroup != 0
+	p.ExpandAll = present&hasExpandAll != 0
+	// Reject what appendTerms never writes: an empty set of bits, or a bit whose fields are zero.
+	if present == 0 || present != termsPresence(s, p, isGroup) {
 		r.fail()
 	}
-	return group
+	return isGroup
 }
 
 func (c *PutSchedule) encode(b []byte) []byte {
@@ -131,6 +158,7 @@ func (c *PutSchedule) encode(b []byte) []byte {
 	return appendInt(b, c.Due)
 }
 
+// appendTemplate encodes what each tick enqueues: a group of tasks, or a single task.
 func (c *PutSchedule) appendTemplate(b []byte) []byte {
 	if c.Group != nil {
 		return c.Group.append(b)
@@ -140,13 +168,14 @@ func (c *PutSchedule) appendTemplate(b []byte) []byte {
 
 func (c *PutSchedule) decode(r *reader) {
 	c.Name = r.string()
-	if readTerms(r, &c.Spec, &c.Policy) {
+	isGroup := readTerms(r, &c.Spec, &c.Policy)
+	if isGroup {
 		c.Group = &TaskGroup{}
 		c.Group.read(r)
 	} else {
 		c.Template.read(r)
 	}
-	paused, offset := r.withOffset(1)
+	paused, offset := r.withOffset(1) // a boolean: 0 or 1
 	c.Paused = paused == 1
 	c.Offset = offset
 	c.Next = r.int()
@@ -156,6 +185,8 @@ func (c *PutSchedule) decode(r *reader) {
 func (c *DeleteSchedule) encode(b []byte) []byte { return appendBytes(b, c.Name) }
 func (c *DeleteSchedule) decode(r *reader)       { c.Name = r.string() }
 
+// encode puts Offset between the length of the name and its bytes, because the length is the only
+// number that can carry offsetFollows.
 func (c *TriggerSchedule) encode(b []byte) []byte {
 	b = appendWithOffset(b, uint64(len(c.Name)), c.Offset)
 	return append(b, c.Name...)
@@ -172,9 +203,11 @@ func (c *TriggerSchedule) decode(r *reader) {
 	r.b = r.b[size:]
 }
 
-// offsetFollows is added to a number to indicate that a ZoneOffset follows. Without an offset, the bytes are those of earlier levels.
+// offsetFollows is set in a number of at most 32 bits if a ZoneOffset, the offset of the schedule's
+// time zone from UTC, follows it.
 const offsetFollows = 1 << 32
 
+// appendWithOffset encodes n, and then offset unless it is 0. n must be below offsetFollows.
 func appendWithOffset(b []byte, n uint64, offset ZoneOffset) []byte {
 	if offset == 0 {
 		return appendUint(b, n)
@@ -200,6 +233,7 @@ func (r *reader) withOffset(limit uint64) (n uint64, offset ZoneOffset) {
 	return n, offset
 }
 
+// offset decodes a ZoneOffset, and fails if it is more than maxZoneOffset from UTC.
 func (r *reader) offset() ZoneOffset {
 	seconds := r.int()
 	if seconds < -maxZoneOffset || seconds > maxZoneOffset {
@@ -209,16 +243,22 @@ func (r *reader) offset() ZoneOffset {
 	return ZoneOffset(seconds)
 }
 
-// revisionFollows is added to the encoded paused flag to indicate that Revision follows.
-const revisionFollows = 2
+// Bits of the byte that follows the name in a SetSchedulePaused.
+const (
+	pausedBit       = 1 << iota // the value of Paused
+	revisionFollows             // the command ends with Revision
+)
 
 func (c *SetSchedulePaused) encode(b []byte) []byte {
-	paused := byte(b2i(c.Paused))
+	var flags byte
+	if c.Paused {
+		flags |= pausedBit
+	}
 	if c.Revision != 0 {
-		paused += revisionFollows
+		flags |= revisionFollows
 	}
 	b = appendBytes(b, c.Name)
-	b = append(b, paused)
+	b = append(b, flags)
 	b = appendInt(b, c.Next)
 	b = appendInt(b, c.Due)
 	if c.Revision != 0 {
@@ -229,15 +269,17 @@ func (c *SetSchedulePaused) encode(b []byte) []byte {
 
 func (c *SetSchedulePaused) decode(r *reader) {
 	c.Name = r.string()
-	paused := r.byteMax(revisionFollows + 1)
-	c.Paused = paused%revisionFollows == 1
+	flags := r.byteMax(pausedBit | revisionFollows)
+	c.Paused = flags&pausedBit != 0
 	c.Next = r.int()
 	c.Due = r.int()
-	if paused >= revisionFollows {
+	if flags&revisionFollows != 0 {
 		c.Revision = r.uint()
 	}
 }
 
+// encode writes the name and the list of tick times. If offsetFollows is set in the length of the
+// list, each time is followed by its offset.
 func (c *BackfillSchedule) encode(b []byte) []byte {
 	count := uint64(len(c.Nominals))
 	if len(c.Offsets) > 0 {
@@ -257,22 +299,28 @@ func (c *BackfillSchedule) encode(b []byte) []byte {
 func (c *BackfillSchedule) decode(r *reader) {
 	c.Name = r.string()
 	count := r.uint()
-	if count == offsetFollows || count&^offsetFollows > uint64(len(r.b)) {
+	hasOffsets := count&offsetFollows != 0
+	count &^= offsetFollows
+	// An empty list has no offsets, and each time takes at least one byte.
+	if (hasOffsets && count == 0) || count > uint64(len(r.b)) {
 		r.fail()
 		return
 	}
-	c.Nominals = make([]Time, count&^offsetFollows)
+	c.Nominals = make([]Time, count)
 	for i := range c.Nominals {
 		c.Nominals[i] = r.int()
-		if count&offsetFollows != 0 {
+		if hasOffsets {
 			c.Offsets = append(c.Offsets, r.offset())
 		}
 	}
 }
 
-// minScheduleTick is the smallest encoding of a ScheduleTick.
+// minScheduleTick is the smallest encoding of a ScheduleTick: one byte each for Schedule, Revision,
+// Nominal, Next, Due and Missed. It bounds the allocation that a corrupt count can cause.
 const minScheduleTick = 6
 
+// encode writes the list of ticks. If any tick is OverQuota, that flag of each tick follows the
+// list.
 func (c *FireSchedules) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Ticks)))
 	for i := range c.Ticks {
@@ -295,12 +343,13 @@ func (c *FireSchedules) encode(b []byte) []byte {
 	return b
 }
 
+// hasRefusals reports whether a quota has refused any of the ticks.
 func (c *FireSchedules) hasRefusals() bool {
 	return slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.OverQuota })
 }
 
 func (c *FireSchedules) decode(r *reader) {
-	c.Ticks = make([]ScheduleTick, r.uintMax(uint64(len(r.b)/minScheduleTick)))
+	c.Ticks = make([]ScheduleTick, r.countOf(minScheduleTick))
 	for i := range c.Ticks {
 		t := &c.Ticks[i]
 		t.Schedule = r.string()
@@ -308,7 +357,7 @@ func (c *FireSchedules) decode(r *reader) {
 		t.Nominal = r.int()
 		t.Next = r.int()
 		t.Due = r.int()
-		missed, offset := r.withOffset(1<<32 - 1)
+		missed, offset := r.withOffset(math.MaxUint32)
 		t.Missed = uint32(missed)
 		t.Offset = offset
 		if t.Missed != 0 {
@@ -321,7 +370,7 @@ func (c *FireSchedules) decode(r *reader) {
 	for i := range c.Ticks {
 		c.Ticks[i].OverQuota = r.bool()
 	}
-	if !c.hasRefusals() {
+	if !c.hasRefusals() { // encode would have omitted the flags
 		r.fail()
 	}
 }
