@@ -5,7 +5,21 @@ import (
 	"strings"
 )
 
-// cold holds the fields that most tasks lack or that are rarely needed. They are stored encoded in the arena.
+// This file stores the cold fields of a task: those that most tasks lack, or that are rarely read.
+// To keep a large backlog small, they are not in the task's fixed-size record. They are encoded
+// into one item of the arena, the machine's allocator for byte strings (arena.go), and a task
+// without them has no item. To change one, decode them, edit the copy and store it again:
+//
+//	c := m.coldOf(r)
+//	c.origin = name
+//	m.setCold(r, c)
+//
+// The encoding is a sequence of fields, each a tag byte followed by its value. A field that is not
+// set is omitted, and a boolean is only its tag. The same bytes end the task's record in the state
+// file and are part of the state hash that members compare, so neither the tags nor the order of
+// the fields may change.
+
+// cold is the decoded form of the cold fields. Most are options of NewTask, which documents them.
 type cold struct {
 	uniqueKey    string
 	uniqueWindow Duration
@@ -13,60 +27,51 @@ type cold struct {
 	labels       []Label
 	trace        string
 	backoff      Backoff
-	waits        []ID // parents that it still waits for
-	retryOf      ID
+	waits        []ID           // parents that it still waits for
+	retryOf      ID             // the task that it repeats, or 0
 	errors       []AttemptError // oldest first
 	progress     ProgressNote
 	singleton    string
 	require      []Label
 	sticky       string
-	tick         tickRef // the schedule tick that created it
-	parents      []Edge  // all its dependencies
-	onFailure    ParentFailure
+	tick         tickRef       // the schedule tick that created it
+	parents      []Edge        // all its dependencies
+	onFailure    ParentFailure // what happens to it if a parent fails
 	workflow     ID
 	ref          string // its name in the workflow
 	batch        ID
 	callbackOf   ID // the batch that enqueued it
 	callback     CallbackKind
-	origin       string // queue that a dead letter came from, if it was moved to a dead letter queue
-	rank         ID     // see Machine.rank; 0 means its ID
-	blockedRank  ID     // rank at which a retry blocked it again, or 0; see Machine.waitsSince
-	joined       []ID   // the batches that count it besides its own
-	ordered      bool   // it runs in enqueue order within its singleton key
-	spawner      ID     // the task whose child it is
-	steps        []byte // an encoded stepState, or nil
-	journal      journal
-	handler      FailureHandler
-	failure      *FailedTask // nil unless it is a failure task
+	origin       string         // queue that a dead letter came from, if it was moved to a dead letter queue
+	rank         ID             // its position for a purge, or 0 for its ID; see Machine.rank
+	blockedRank  ID             // rank at which a retry blocked it again, or 0; see Machine.waitsSince
+	joined       []ID           // the batches that count it besides its own
+	ordered      bool           // it runs in enqueue order within its singleton key
+	spawner      ID             // the task whose child it is
+	steps        []byte         // an encoded stepState, or nil
+	journal      journal        // the encoded record of its durable steps, or nil
+	handler      FailureHandler // the task to enqueue if it fails; see failure_task.go
+	failure      *FailedTask    // the task whose failure it handles, or nil
 
 	interruptions []Interruption // oldest first
-	delayed       attemptDelay
-	lostLeases    uint16
-	unreached     Unreached
-	streak        streakRef
-	outside       bool // see MarkOutside
+	delayed       attemptDelay   // see NoteDelay
+	lostLeases    uint16         // consecutive leases that ended without an outcome
+	unreached     Unreached      // set while its leases end without reaching the handler
+	streak        streakRef      // the queue's failure streak in which it last failed
+	outside       bool           // added from outside one of its quotas; see MarkOutside
 }
 
 // tickRef identifies a tick of a schedule.
 type tickRef struct {
 	schedule string // empty if there is no tick
-	nominal  Time
-	backfill bool // requires levelMixedStreaks
+	nominal  Time   // the time of the tick, without jitter
+	backfill bool   // created by BackfillSchedule; requires levelMixedStreaks
 }
 
 // isRun reports whether the task belongs to a schedule's run. A backfill is not a run.
 func (t tickRef) isRun() bool { return t.schedule != "" && !t.backfill }
 
-const (
-	// maxErrors is how many attempts' errors are kept.
-	maxErrors = 10
-	// maxErrorText is how much of an error's text is kept, in bytes.
-	maxErrorText = 4 << 10
-	// maxProgressText is how much of a progress message is kept, in bytes.
-	maxProgressText = 1 << 10
-)
-
-// Tags of the encoded fields. They are part of the state file's format.
+// Tags of the encoded fields. They are part of the state file's format, so a new tag goes last.
 const (
 	coldUnique = iota + 1
 	coldFairKey
@@ -84,12 +89,12 @@ const (
 	coldOrigin
 	coldParents
 	coldParentFailure
-	coldMember
-	coldBatch // always the first
+	coldWorkflow
+	coldBatch // always encoded first; see Machine.batchOf
 	coldCallback
 	coldRank
 	coldJoined
-	coldAgain
+	coldBlockedRank
 	coldOrdered
 	coldSpawner
 	coldJournal // always encoded last: it takes the remaining bytes
@@ -106,23 +111,40 @@ const (
 	coldBackfill
 )
 
-func newCold(t *NewTask, l *resolvedParents) cold {
+// newCold returns the cold fields of a new task with the given dependencies. The result aliases
+// both arguments.
+func newCold(t *NewTask, resolved *resolvedParents) cold {
 	return cold{
-		parents: l.parents, onFailure: t.OnParentFailure,
-		uniqueKey: t.UniqueKey, uniqueWindow: t.UniqueWindow, fairKey: t.FairKey, labels: t.Labels,
-		trace: t.TraceContext, backoff: t.Backoff, waits: l.waits, retryOf: t.RetryOf,
-		singleton: t.SingletonKey, require: t.Require, sticky: t.StickyKey,
-		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback, spawner: t.SpawnedBy, outside: t.outside,
-		handler: t.OnFailure, failure: t.Failure.copied(),
+		parents:      resolved.parents,
+		onFailure:    t.OnParentFailure,
+		uniqueKey:    t.UniqueKey,
+		uniqueWindow: t.UniqueWindow,
+		fairKey:      t.FairKey,
+		labels:       t.Labels,
+		trace:        t.TraceContext,
+		backoff:      t.Backoff,
+		waits:        resolved.waits,
+		retryOf:      t.RetryOf,
+		singleton:    t.SingletonKey,
+		require:      t.Require,
+		sticky:       t.StickyKey,
+		batch:        t.Batch,
+		callbackOf:   t.callbackOf,
+		callback:     t.callback,
+		spawner:      t.SpawnedBy,
+		outside:      t.outside,
+		handler:      t.OnFailure,
+		failure:      t.Failure.copied(),
 	}
 }
 
+// append appends the encoding of the fields that are set to b.
 func (c *cold) append(b []byte) []byte {
 	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = append(b, coldBatch)
 		b = appendUint(b, uint64(c.batch))
 	}
-	if c.outside { // isOutside relies on its position
+	if c.outside { // isOutside relies on only the batch preceding it
 		b = append(b, coldOutside)
 	}
 	if c.uniqueKey != "" {
@@ -193,7 +215,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldParentFailure, byte(c.onFailure))
 	}
 	if c.workflow != 0 {
-		b = append(b, coldMember)
+		b = append(b, coldWorkflow)
 		b = appendUint(b, uint64(c.workflow))
 		b = appendBytes(b, c.ref)
 	}
@@ -211,7 +233,7 @@ func (c *cold) append(b []byte) []byte {
 		b = appendIDs(b, c.joined)
 	}
 	if c.blockedRank != 0 {
-		b = append(b, coldAgain)
+		b = append(b, coldBlockedRank)
 		b = appendUint(b, uint64(c.blockedRank))
 	}
 	if c.ordered {
@@ -268,63 +290,16 @@ func (c *cold) append(b []byte) []byte {
 	return b
 }
 
-func appendErrors(b []byte, errors []AttemptError) []byte {
-	b = appendUint(b, uint64(len(errors)))
-	for i := range errors {
-		e := &errors[i]
-		b = appendInt(b, e.At)
-		b = appendUint(b, uint64(e.Attempt))
-		b = appendFlagged(b, byte(e.Cause), e.ofStep())
-		b = appendBytes(b, e.Message)
-		b = appendBytes(b, e.Worker)
-		if e.ofStep() {
-			b = appendBytes(b, e.Step)
-			b = appendUint(b, uint64(e.StepAttempt))
-		}
-	}
-	return b
-}
-
-func (r *reader) errors() []AttemptError { return r.errorsInto([]AttemptError{}) }
-
-// errorsInto decodes errors, reusing the memory of the given slice.
-func (r *reader) errorsInto(errors []AttemptError) []AttemptError {
-	n := r.count()
-	errors = slices.Grow(errors[:0], n)[:n]
-	for i := range errors {
-		errors[i] = r.error()
-	}
-	return errors
-}
-
-func (r *reader) error() AttemptError {
-	e := AttemptError{
-		At:      r.int(),
-		Attempt: r.uint16(),
-	}
-	cause, ofStep := r.flagged(byte(causeCount - 1))
-	e.Cause = Cause(cause)
-	e.Message = r.string()
-	e.Worker = r.string()
-	if !ofStep {
-		return e
-	}
-	e.Step = r.string()
-	e.StepAttempt = r.uint32()
-	if e.Step == "" {
-		r.fail()
-	}
-	return e
-}
-
-// read decodes the output of append, reusing the memory of c.labels and c.errors. Strings alias the reader's bytes.
+// read decodes the output of append, reusing the memory of c.labels and c.errors. Strings alias the
+// reader's bytes.
 func (c *cold) read(r *reader) {
 	for len(r.b) > 0 {
 		c.readField(r, r.byte())
 	}
 }
 
-// readLastError is like read, but returns the last error, if there is one, instead of storing the errors.
+// readLastError is like read, but returns the last error, if there is one, instead of storing the
+// errors.
 func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 	for len(r.b) > 0 {
 		if tag := r.byte(); tag != coldErrors {
@@ -339,6 +314,8 @@ func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 	return last, ok
 }
 
+// readField decodes the value that follows a tag. An unknown tag fails the reader, because the
+// length of its value is unknown too.
 func (c *cold) readField(r *reader, tag byte) {
 	switch tag {
 	case coldUnique:
@@ -361,7 +338,7 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldProgress:
 		c.progress = ProgressNote{
 			At:      r.int(),
-			Percent: r.byteMax(100),
+			Percent: r.byteMax(maxPercent),
 			Message: r.string(),
 		}
 	case coldSingleton:
@@ -381,7 +358,7 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.parents = r.edges()
 	case coldParentFailure:
 		c.onFailure = ParentFailure(r.byteMax(byte(parentFailureCount - 1)))
-	case coldMember:
+	case coldWorkflow:
 		c.workflow = ID(r.uint())
 		c.ref = r.string()
 	case coldBatch:
@@ -393,7 +370,7 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.rank = ID(r.uint())
 	case coldJoined:
 		c.joined = r.ids()
-	case coldAgain:
+	case coldBlockedRank:
 		c.blockedRank = ID(r.uint())
 	case coldOrdered:
 		c.ordered = true
@@ -448,13 +425,15 @@ func (m *Machine) coldBytes(r *record) []byte {
 	return rd.bytes()
 }
 
-// coldOf decodes a task's cold fields. Its strings alias the arena: they are valid until the next change of the task.
+// coldOf decodes a task's cold fields. Its strings alias the arena: they are valid until the next
+// change of the task.
 func (m *Machine) coldOf(r *record) cold {
 	var c cold
 	m.readCold(r, &c)
 	return c
 }
 
+// readCold is like coldOf, but decodes into c. It does not clear the fields that the task lacks.
 func (m *Machine) readCold(r *record, c *cold) {
 	if b := m.coldBytes(r); b != nil {
 		c.decode(b)
@@ -470,8 +449,10 @@ func (c *cold) decode(b []byte) {
 	}
 }
 
-// setCold replaces a task's cold fields.
+// setCold replaces a task's cold fields. As for any change, Machine.touch must precede it.
 func (m *Machine) setCold(r *record, c cold) {
+	// Two facts are duplicated outside the cold fields, where they can be read without decoding:
+	// whether the task has errors, and its lost leases up to the number that isolates it.
 	r.flags &^= flagErrors
 	if len(c.errors) > 0 {
 		r.flags |= flagErrors
@@ -479,18 +460,24 @@ func (m *Machine) setCold(r *record, c cold) {
 	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lost {
 		m.tasks.extend(r).lost = lost
 	}
+
 	before := m.tasks.cold.total
 	m.setColdBytes(r, c.append(nil))
-	if r.gen == m.dirty.gen { // touch has counted the old size
+	if r.gen == m.dirty.gen {
+		// The task is in the next checkpoint. touch has added its old size to the estimated size of
+		// that checkpoint, so only the growth is missing.
 		m.dirty.bytes += max(m.tasks.cold.total-before, 0)
 	}
 }
 
+// setColdBytes replaces a task's encoded cold fields, and updates the memory that its queue is
+// charged for them. An arena item may be larger than its contents, so b is stored with its length.
 func (m *Machine) setColdBytes(r *record, b []byte) {
 	old := r.cold
 	r.cold = 0
 	if len(b) > 0 {
-		framed := appendBytes(make([]byte, 0, len(b)+4), b)
+		const lengthRoom = 4 // capacity for the varint that precedes b
+		framed := appendBytes(make([]byte, 0, len(b)+lengthRoom), b)
 		r.cold = m.arena.put(framed)
 	}
 	queue := m.tasks.shape(r).queue
@@ -501,46 +488,37 @@ func (m *Machine) setColdBytes(r *record, b []byte) {
 	}
 }
 
-// addError appends an attempt's error, and drops the oldest beyond maxErrors. The errors of steps are dropped before the task's own.
-func (c *cold) addError(e AttemptError) {
-	e.Message = cut(e.Message, maxErrorText)
-	if i := slices.IndexFunc(c.errors, AttemptError.ofStep); i >= 0 && len(c.errors) >= maxErrors {
-		c.errors = slices.Delete(c.errors, i, i+1)
-	}
-	c.errors = append(c.errors, e)
-	if n := len(c.errors) - maxErrors; n > 0 {
-		c.errors = c.errors[n:]
-	}
-}
-
-// cut truncates s to at most n bytes, at a character boundary.
-func cut(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	return strings.ToValidUTF8(s[:n], "")
-}
-
-// clone makes the fields independent of the arena.
+// clone replaces the fields that alias the arena with copies, so that they stay valid when the task
+// changes. It does not copy steps and journal.
 func (c *cold) clone() {
+	c.uniqueKey = strings.Clone(c.uniqueKey)
+	c.fairKey = strings.Clone(c.fairKey)
+	c.trace = strings.Clone(c.trace)
+	c.progress.Message = strings.Clone(c.progress.Message)
+	c.ref = strings.Clone(c.ref)
+	c.singleton = strings.Clone(c.singleton)
+	c.sticky = strings.Clone(c.sticky)
+	c.tick.schedule = strings.Clone(c.tick.schedule)
+	c.origin = strings.Clone(c.origin)
+	c.unreached.Reason = strings.Clone(c.unreached.Reason)
+	c.handler.Kind = strings.Clone(c.handler.Kind)
+	c.handler.Queue = strings.Clone(c.handler.Queue)
+	c.labels = cloneLabels(c.labels)
+	c.require = cloneLabels(c.require)
+	c.backoff.Delays = slices.Clone(c.backoff.Delays)
+	c.failure = c.failure.clone()
+	for i := range c.errors {
+		e := &c.errors[i]
+		e.Message = strings.Clone(e.Message)
+		e.Worker = strings.Clone(e.Worker)
+		e.Step = strings.Clone(e.Step)
+	}
 	for i := range c.interruptions {
 		c.interruptions[i].Worker = strings.Clone(c.interruptions[i].Worker)
 	}
-	c.uniqueKey, c.fairKey, c.trace = strings.Clone(c.uniqueKey), strings.Clone(c.fairKey), strings.Clone(c.trace)
-	c.labels = cloneLabels(c.labels)
-	c.backoff.Delays = slices.Clone(c.backoff.Delays)
-	for i := range c.errors {
-		e := &c.errors[i]
-		e.Message, e.Worker, e.Step = strings.Clone(e.Message), strings.Clone(e.Worker), strings.Clone(e.Step)
-	}
-	c.progress.Message = strings.Clone(c.progress.Message)
-	c.ref = strings.Clone(c.ref)
-	c.singleton, c.sticky, c.require = strings.Clone(c.singleton), strings.Clone(c.sticky), cloneLabels(c.require)
-	c.tick.schedule = strings.Clone(c.tick.schedule)
-	c.origin, c.unreached.Reason = strings.Clone(c.origin), strings.Clone(c.unreached.Reason)
-	c.handler, c.failure = FailureHandler{strings.Clone(c.handler.Kind), strings.Clone(c.handler.Queue)}, c.failure.clone()
 }
 
+// cloneLabels returns a deep copy of labels, or nil if there are none.
 func cloneLabels(labels []Label) []Label {
 	if len(labels) == 0 {
 		return nil
@@ -550,138 +528,4 @@ func cloneLabels(labels []Label) []Label {
 		clone[i] = Label{strings.Clone(l.Key), strings.Clone(l.Value)}
 	}
 	return clone
-}
-
-// maxInterruptions is how many interruptions a task keeps.
-const maxInterruptions = 5
-
-// Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released or lost it, its
-// session closed, or an operator reset it.
-type Interruption struct {
-	StartedAt, EndedAt Time
-	Attempt            uint16
-	Worker             string
-}
-
-// recordInterruption records the end of the lease that worker held.
-func (m *Machine) recordInterruption(r *record, worker string) {
-	if m.level < levelInterruptions {
-		return
-	}
-	c, x := m.coldOf(r), m.tasks.extra(r)
-	kept := c.interruptions[max(0, len(c.interruptions)+1-maxInterruptions):]
-	c.interruptions = append(slices.Clip(kept), Interruption{StartedAt: x.started, EndedAt: m.now, Attempt: x.attempt, Worker: worker})
-	m.setCold(r, c)
-}
-
-func appendInterruptions(b []byte, list []Interruption) []byte {
-	b = appendUint(b, uint64(len(list)))
-	for _, i := range list {
-		b = appendInt(b, i.StartedAt)
-		b = appendInt(b, i.EndedAt)
-		b = appendUint(b, uint64(i.Attempt))
-		b = appendBytes(b, i.Worker)
-	}
-	return b
-}
-
-func (r *reader) interruptions() []Interruption {
-	list := make([]Interruption, r.count())
-	for i := range list {
-		list[i] = Interruption{
-			StartedAt: r.int(),
-			EndedAt:   r.int(),
-			Attempt:   r.uint16(),
-			Worker:    r.string(),
-		}
-	}
-	return list
-}
-
-// ErrorDetail is how much a task keeps of its errors and progress message.
-type ErrorDetail uint8
-
-// The values are part of the log format.
-const (
-	// DetailFull keeps the last 10 errors, with up to 4 KiB of text each.
-	DetailFull ErrorDetail = iota
-	// DetailBrief keeps only the last error, and truncates messages to 256 bytes.
-	DetailBrief
-	// DetailNone keeps only the time, attempt and cause of the last error.
-	DetailNone
-)
-
-const (
-	briefText = 256
-	// droppedText replaces an error message under DetailNone.
-	droppedText = "(memory was full)"
-)
-
-// LimitErrorDetail limits the error detail that the following commands in the same entry record. The leader adds it when memory is short:
-// outcomes cannot be refused, and a task with ten long errors needs over 200 times the memory that it was admitted with.
-type LimitErrorDetail struct {
-	Detail ErrorDetail
-	// Quota, unless it is 0, restricts the limit to the tasks under the quota with this revision. It requires LevelQuotas.
-	Quota uint64
-}
-
-func (c *LimitErrorDetail) encode(b []byte) []byte {
-	b = append(b, byte(c.Detail))
-	if c.Quota != 0 {
-		b = appendUint(b, c.Quota)
-	}
-	return b
-}
-
-func (c *LimitErrorDetail) decode(r *reader) {
-	c.Detail = ErrorDetail(r.byteMax(byte(DetailNone)))
-	if len(r.b) > 0 {
-		c.Quota = r.uint()
-		if c.Quota == 0 {
-			r.fail()
-		}
-	}
-}
-
-func (*LimitErrorDetail) opcode() opcode    { return opLimitErrorDetail }
-func (*LimitErrorDetail) creates() creation { return creation{} }
-func (*LimitErrorDetail) needs(*needWalk)   {}
-
-func (c *LimitErrorDetail) level() uint32 {
-	if c.Quota != 0 {
-		return LevelQuotas
-	}
-	return levelErrorDetail
-}
-
-func (c *LimitErrorDetail) apply(m *Machine) Result {
-	if m.level < levelErrorDetail {
-		return Result{Code: Invalid}
-	}
-	if c.Quota != 0 {
-		m.quotas.detail[c.Quota] = c.Detail
-	} else {
-		m.detail = c.Detail
-	}
-	return Result{}
-}
-
-// trim shortens a task's errors and progress message to the detail d. It is called after an error or a progress message is recorded.
-func (d ErrorDetail) trim(c *cold) {
-	if d == DetailFull {
-		return
-	}
-	c.progress.Message = cut(c.progress.Message, briefText)
-	if d == DetailNone {
-		c.progress.Message = ""
-	}
-	if len(c.errors) == 0 {
-		return
-	}
-	c.errors = c.errors[len(c.errors)-1:]
-	last := &c.errors[0]
-	last.Message = cut(last.Message, briefText)
-	if d == DetailNone {
-		last.Message, last.Worker = droppedText, ""
-	}
 }

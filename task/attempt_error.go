@@ -1,0 +1,204 @@
+package task
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file keeps the errors of a task's failed attempts, which are stored in its cold fields
+// (cold.go). Workers supply the text, and it stays in memory while the task is live, so it is
+// bounded in two ways:
+//
+//   - addError always limits the number of errors and the length of each.
+//   - When memory is short, the leader lowers those limits with a LimitErrorDetail command. The
+//     decision is in the log, so every member keeps the same text.
+
+const (
+	// maxErrors is how many attempts' errors are kept.
+	maxErrors = 10
+	// maxErrorText is how much of an error's text is kept, in bytes.
+	maxErrorText = 4 << 10
+	// maxProgressText is how much of a progress message is kept, in bytes.
+	maxProgressText = 1 << 10
+)
+
+// AttemptError is the error of one attempt of a task, or of one of its steps.
+type AttemptError struct {
+	At      Time
+	Attempt uint16
+	Cause   Cause
+	Message string
+	Worker  string
+
+	// These fields are set if the attempt was a step's. They require LevelStepAttempts.
+	Step        string
+	StepAttempt uint32
+}
+
+// addError appends an attempt's error, and drops the oldest beyond maxErrors. The errors of steps
+// are dropped before the task's own.
+func (c *cold) addError(e AttemptError) {
+	e.Message = cut(e.Message, maxErrorText)
+	if i := slices.IndexFunc(c.errors, AttemptError.ofStep); i >= 0 && len(c.errors) >= maxErrors {
+		c.errors = slices.Delete(c.errors, i, i+1)
+	}
+	c.errors = append(c.errors, e)
+	if n := len(c.errors) - maxErrors; n > 0 {
+		c.errors = c.errors[n:]
+	}
+}
+
+// cut truncates s to at most n bytes, at a character boundary.
+func cut(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	return strings.ToValidUTF8(s[:n], "")
+}
+
+// appendErrors encodes the length of the list, and then each error. The high bit of an error's
+// Cause says whether Step and StepAttempt follow its other fields.
+func appendErrors(b []byte, errors []AttemptError) []byte {
+	b = appendUint(b, uint64(len(errors)))
+	for i := range errors {
+		e := &errors[i]
+		b = appendInt(b, e.At)
+		b = appendUint(b, uint64(e.Attempt))
+		b = appendFlagged(b, byte(e.Cause), e.ofStep())
+		b = appendBytes(b, e.Message)
+		b = appendBytes(b, e.Worker)
+		if e.ofStep() {
+			b = appendBytes(b, e.Step)
+			b = appendUint(b, uint64(e.StepAttempt))
+		}
+	}
+	return b
+}
+
+// errors decodes the output of appendErrors.
+func (r *reader) errors() []AttemptError { return r.errorsInto([]AttemptError{}) }
+
+// errorsInto decodes errors, reusing the memory of the given slice.
+func (r *reader) errorsInto(errors []AttemptError) []AttemptError {
+	n := r.count()
+	errors = slices.Grow(errors[:0], n)[:n]
+	for i := range errors {
+		errors[i] = r.error()
+	}
+	return errors
+}
+
+// error decodes one element of a list of errors.
+func (r *reader) error() AttemptError {
+	e := AttemptError{
+		At:      r.int(),
+		Attempt: r.uint16(),
+	}
+	cause, ofStep := r.flagged(byte(causeCount - 1))
+	e.Cause = Cause(cause)
+	e.Message = r.string()
+	e.Worker = r.string()
+	if !ofStep {
+		return e
+	}
+	e.Step = r.string()
+	e.StepAttempt = r.uint32()
+	if e.Step == "" { // appendErrors would not have set the bit
+		r.fail()
+	}
+	return e
+}
+
+// ErrorDetail is how much a task keeps of its errors and progress message.
+type ErrorDetail uint8
+
+// The values are part of the log format.
+const (
+	// DetailFull keeps the last 10 errors, with up to 4 KiB of text each.
+	DetailFull ErrorDetail = iota
+	// DetailBrief keeps only the last error, and truncates messages to 256 bytes.
+	DetailBrief
+	// DetailNone keeps only the time, attempt and cause of the last error.
+	DetailNone
+)
+
+const (
+	// maxBriefText is how much of a message is kept under DetailBrief, in bytes.
+	maxBriefText = 256
+	// droppedText replaces an error message under DetailNone.
+	droppedText = "(memory was full)"
+)
+
+// LimitErrorDetail limits the error detail that the following commands in the same entry record.
+// The leader adds it when memory is short: outcomes cannot be refused, and a task with ten long
+// errors needs over 200 times the memory that it was admitted with.
+type LimitErrorDetail struct {
+	Detail ErrorDetail
+	// Quota, unless it is 0, restricts the limit to the tasks under the quota with this revision.
+	// It requires LevelQuotas.
+	Quota uint64
+}
+
+func (c *LimitErrorDetail) encode(b []byte) []byte {
+	b = append(b, byte(c.Detail))
+	if c.Quota != 0 {
+		b = appendUint(b, c.Quota)
+	}
+	return b
+}
+
+func (c *LimitErrorDetail) decode(r *reader) {
+	c.Detail = ErrorDetail(r.byteMax(byte(DetailNone)))
+	if len(r.b) > 0 {
+		c.Quota = r.uint()
+		if c.Quota == 0 {
+			r.fail()
+		}
+	}
+}
+
+func (*LimitErrorDetail) opcode() opcode    { return opLimitErrorDetail }
+func (*LimitErrorDetail) creates() creation { return creation{} }
+func (*LimitErrorDetail) needs(*needWalk)   {}
+
+func (c *LimitErrorDetail) level() uint32 {
+	if c.Quota != 0 {
+		return LevelQuotas
+	}
+	return levelErrorDetail
+}
+
+// apply sets the limit for the rest of the log entry. It does not change the stored errors.
+func (c *LimitErrorDetail) apply(m *Machine) Result {
+	if m.level < levelErrorDetail {
+		return Result{Code: Invalid}
+	}
+	if c.Quota != 0 {
+		m.quotas.detail[c.Quota] = c.Detail
+	} else {
+		m.detail = c.Detail
+	}
+	return Result{}
+}
+
+// trim shortens a task's errors and progress message to the detail d. It is called after an error
+// or a progress message is recorded.
+func (d ErrorDetail) trim(c *cold) {
+	if d == DetailFull {
+		return
+	}
+	c.progress.Message = cut(c.progress.Message, maxBriefText)
+	if d == DetailNone {
+		c.progress.Message = ""
+	}
+	if len(c.errors) == 0 {
+		return
+	}
+	c.errors = c.errors[len(c.errors)-1:]
+	last := &c.errors[0]
+	last.Message = cut(last.Message, maxBriefText)
+	if d == DetailNone {
+		last.Message = droppedText
+		last.Worker = ""
+	}
+}
