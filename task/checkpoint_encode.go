@@ -1,13 +1,26 @@
 package task
 
-// This file finds the changed records of each kind and encodes them; see recordKind.encode.
+// This file encodes changed records for a checkpoint, which saves the changes since the previous
+// checkpoint to the state file. When a queue, session or other object changes, the machine notes
+// only its key (checkpoint_record.go). It later passes that key to the function for the record's
+// kind, which the table recordKinds names. All these functions have the same contract:
+//
+//   - They look up the object with the key k, and append its current version to b.
+//   - They return nil if the object is gone or needs no record. The checkpoint then deletes it.
+//   - If the object has a dirty flag, they clear it. The flag means that the key is already noted,
+//     so the next change would otherwise not be saved.
+//
+// The format of each record is defined by the append method of its type.
 
+// encodeQueue encodes the queue with the number k.id. It never returns nil, because Machine.queues
+// keeps a tombstone under the number of a deleted queue.
 func encodeQueue(m *Machine, b []byte, k recordKey) []byte {
 	q := m.queues[k.id]
 	q.dirty = false
 	return q.append(b)
 }
 
+// encodeSession encodes a worker's session.
 func encodeSession(m *Machine, b []byte, k recordKey) []byte {
 	if s, ok := m.sessions.get(k.id); ok {
 		s.dirty = false
@@ -16,6 +29,7 @@ func encodeSession(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
+// encodeProducer encodes a producer, with the responses that make its retried enqueues idempotent.
 func encodeProducer(m *Machine, b []byte, k recordKey) []byte {
 	if p, ok := m.producers[k.id]; ok {
 		p.dirty = false
@@ -24,14 +38,20 @@ func encodeProducer(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
-// encodeRequest encodes a request that a rewind has changed. encodeNext saves the new ones.
+// encodeRequest encodes the recorded response to a request, whose sequence in the requestLog is
+// k.id. It is needed only after the state time was set back, which changes the times of stored
+// responses. Machine.encodeNext saves new responses directly.
 func encodeRequest(m *Machine, b []byte, k recordKey) []byte {
-	if l := &m.requests; k.id >= l.first && k.id < l.end() {
-		return l.entries.at(int(k.id - l.first)).append(b)
+	requests := &m.requests
+	if k.id >= requests.first && k.id < requests.end() {
+		return requests.entries.at(int(k.id - requests.first)).append(b)
 	}
 	return nil
 }
 
+// encodeWindow encodes a unique window: the period for which a unique key stays taken. A key that a
+// live task holds needs no record, because it is rebuilt from that task. Keys are hashed, so the
+// record ends with the name of the window's queue if quotas need it; see readUnique.
 func encodeWindow(m *Machine, b []byte, k recordKey) []byte {
 	if e, ok := m.unique[k.key]; ok && !m.hasKey(e.holder, k.key) {
 		b = e.append(b)
@@ -40,13 +60,16 @@ func encodeWindow(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
+// encodeFairKey encodes the dispatch state of a fair key, which identifies a tenant within a queue.
+// A key whose state can be derived from its tasks needs no record.
 func encodeFairKey(m *Machine, b []byte, k recordKey) []byte {
-	if t := m.fairKeys.get(m.fairKeys.byStored[k.key]); t != nil && t.isStored() {
-		return t.append(b)
+	if key := m.fairKeys.get(m.fairKeys.byStored[k.key]); key != nil && key.isStored() {
+		return key.append(b)
 	}
 	return nil
 }
 
+// encodeSticky encodes which session last ran a task with a sticky key.
 func encodeSticky(m *Machine, b []byte, k recordKey) []byte {
 	if e, ok := m.sticky.byKey[k.key]; ok {
 		return e.append(b)
@@ -54,10 +77,13 @@ func encodeSticky(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
+// encodeSchedule encodes a schedule's definition or its progress, depending on k.kind. They are
+// separate records, so that a tick does not rewrite the definition.
 func encodeSchedule(m *Machine, b []byte, k recordKey) []byte {
 	return m.appendSchedule(b, k.kind, ID(k.id))
 }
 
+// encodeOperation encodes the plan and the progress of a bulk operation.
 func encodeOperation(m *Machine, b []byte, k recordKey) []byte {
 	if o, ok := m.operations.all[ID(k.id)]; ok {
 		o.dirty = false
@@ -66,6 +92,7 @@ func encodeOperation(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
+// encodeWorkflow encodes a workflow. Its tasks have their own records.
 func encodeWorkflow(m *Machine, b []byte, k recordKey) []byte {
 	if w := m.workflows.byID[ID(k.id)]; w != nil {
 		return w.append(b)
@@ -73,14 +100,17 @@ func encodeWorkflow(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
+// encodeBatch encodes a batch, with its counts and callbacks.
 func encodeBatch(m *Machine, b []byte, k recordKey) []byte {
-	if o, ok := m.batches.byID[ID(k.id)]; ok {
-		o.dirty = false
-		return o.append(b)
+	if batch, ok := m.batches.byID[ID(k.id)]; ok {
+		batch.dirty = false
+		return batch.append(b)
 	}
 	return nil
 }
 
+// encodeArchived encodes how far the Raft log has been archived. There is one such record, and none
+// until something has been archived.
 func encodeArchived(m *Machine, b []byte, _ recordKey) []byte {
 	if m.archived.Index != 0 {
 		return m.archived.append(b)
@@ -88,6 +118,7 @@ func encodeArchived(m *Machine, b []byte, _ recordKey) []byte {
 	return nil
 }
 
+// encodeDocument encodes a document, such as an access token or an alert.
 func encodeDocument(m *Machine, b []byte, k recordKey) []byte {
 	if d := m.documents.byKey[k.key]; d != nil {
 		return d.append(b)

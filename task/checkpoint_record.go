@@ -8,7 +8,24 @@ import (
 	"slices"
 )
 
-// recordKey identifies a state file record that is held entirely in memory, by id or by key depending on its kind.
+// This file collects the changed records for a checkpoint, which saves the changes since the
+// previous checkpoint to the state file. It covers queues, sessions and the other kinds in
+// recordKinds. Tasks are captured separately, in checkpoint.go.
+//
+// Encoding needs the write lock, so no log entry is applied meanwhile. To keep each pause short,
+// the work is split:
+//
+//  1. A change only adds the record's key to a recordSet.
+//  2. Before the checkpoint, Prepare encodes those records a few at a time. Entries are applied
+//     between the calls, so a record may be encoded in several versions.
+//  3. Freeze begins the checkpoint, and encodes the few remaining records with encodeRest.
+//  4. Frozen, which needs no lock, keeps the last version of each record with lastVersions.
+//
+// The recorded responses to requests (requestLog) skip the first step. They are added in sequence,
+// so requestLog.saved is enough to find the new ones.
+
+// recordKey identifies a record of the state file. recordKind.keyed says whether its kind uses id
+// or key.
 type recordKey struct {
 	kind Kind
 	id   uint64
@@ -16,6 +33,8 @@ type recordKey struct {
 }
 
 // recordSet is the set of changed records, in the order of their first change.
+//
+// Invariant: order holds each key of has exactly once.
 type recordSet struct {
 	order series[recordKey]
 	has   map[recordKey]struct{}
@@ -24,40 +43,49 @@ type recordSet struct {
 
 func newRecordSet() recordSet { return recordSet{has: map[recordKey]struct{}{}} }
 
+// add appends k, unless it is already in the set.
 func (s *recordSet) add(k recordKey) {
 	n := len(s.has)
-	if s.has[k] = struct{}{}; len(s.has) == n {
+	s.has[k] = struct{}{}
+	if len(s.has) == n { // already present; comparing the sizes saves a second lookup
 		return
 	}
 	s.order.push(k)
 	s.peak = max(s.peak, n+1)
 }
 
-// take removes and returns the first key. Go maps never shrink, so a large map is replaced once it is empty.
+// take removes and returns the first key of a set that is not empty. Go maps never shrink, so a
+// large map is replaced once it is empty.
 func (s *recordSet) take() recordKey {
 	k := *s.order.at(0)
 	s.order.shift()
-	if delete(s.has, k); len(s.has) == 0 && s.peak > maxSpareSlots {
+	delete(s.has, k)
+	if len(s.has) == 0 && s.peak > maxSpareSlots {
 		*s = newRecordSet()
 	}
 	return k
 }
 
+// record marks a record that is identified by a number as changed. A deletion is also a change.
 func (d *dirtySet) record(k Kind, id uint64) { d.records.add(recordKey{kind: k, id: id}) }
 
 // keyed marks a record that is identified by a key as changed.
 func (d *dirtySet) keyed(k Kind, key uniqueKey) { d.records.add(recordKey{kind: k, key: key}) }
 
+// unique marks the record of a unique key as changed.
 func (d *dirtySet) unique(key uniqueKey) { d.keyed(KindUnique, key) }
 
-// Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be very many changed records, such as one
-// for each of a million fair keys. A record that changes again is encoded again.
+// Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be
+// very many changed records, such as one for each of a million fair keys. A record that changes
+// again is encoded again.
 //
-// Each call encodes up to n records, plus the growth of the backlog since the previous call, so repeated calls finish under any load.
-// Prepare reports whether at most n records remain. It needs the write lock, which may be released between calls.
+// Each call encodes up to n records, plus the growth of the backlog since the previous call, so
+// repeated calls finish under any load. Prepare reports whether at most n records remain. It needs
+// the write lock, which may be released between calls.
 func (m *Machine) Prepare(n int) bool {
 	d := &m.dirty
-	for range n + max(m.unprepared()-d.unprepared, 0) {
+	growth := max(m.unprepared()-d.unprepared, 0)
+	for range n + growth {
 		if !m.encodeNext() {
 			break
 		}
@@ -68,38 +96,46 @@ func (m *Machine) Prepare(n int) bool {
 
 // unprepared returns how many records Freeze would have to encode.
 func (m *Machine) unprepared() int {
-	l := &m.requests
-	return m.dirty.records.order.len() + len(l.deleted) + int(l.end()-max(l.saved, l.first))
+	requests := &m.requests
+	unsaved := int(requests.end() - max(requests.saved, requests.first))
+	return m.dirty.records.order.len() + len(requests.deleted) + unsaved
 }
 
 // encodeNext encodes the current version of one changed record. It returns false if there is none.
 func (m *Machine) encodeNext() bool {
-	d, l := &m.dirty, &m.requests
+	d := &m.dirty
 	if d.records.order.len() > 0 {
 		k := d.records.take()
 		v := m.appendRecord(m.scratch[:0], k)
 		d.addVersion(k.kind, k.append(nil), v)
 		if v != nil {
-			m.scratch = v
+			m.scratch = v // keep the buffer, which may have grown
 		}
 		return true
 	}
-	if last := len(l.deleted) - 1; last >= 0 {
-		d.addVersion(KindRequest, requestKey(l.deleted[last]), nil)
-		l.deleted = l.deleted[:last]
+
+	// No marked record is left. Delete the responses that the request log has dropped.
+	requests := &m.requests
+	if last := len(requests.deleted) - 1; last >= 0 {
+		d.addVersion(KindRequest, requestKey(requests.deleted[last]), nil)
+		requests.deleted = requests.deleted[:last]
 		return true
 	}
-	l.saved = max(l.saved, l.first)
-	if l.saved == l.end() {
+
+	// Then save the new responses, skipping any that were dropped before they were saved.
+	requests.saved = max(requests.saved, requests.first)
+	if requests.saved == requests.end() {
 		return false
 	}
-	m.scratch = l.entries.at(int(l.saved - l.first)).append(m.scratch[:0])
-	d.addVersion(KindRequest, requestKey(l.saved), m.scratch)
-	l.saved++
+	next := requests.entries.at(int(requests.saved - requests.first))
+	m.scratch = next.append(m.scratch[:0])
+	d.addVersion(KindRequest, requestKey(requests.saved), m.scratch)
+	requests.saved++
 	return true
 }
 
-// addVersion adds a record to the next checkpoint, superseding any earlier version of it.
+// addVersion adds a record to the next checkpoint, superseding any earlier version of it. It copies
+// key and value. A nil value deletes the record.
 func (d *dirtySet) addVersion(kind Kind, key, value []byte) {
 	r := Record{Kind: kind, Key: d.copyBytes(key)}
 	if value != nil {
@@ -108,7 +144,8 @@ func (d *dirtySet) addVersion(kind Kind, key, value []byte) {
 	d.versions.push(r)
 }
 
-// encodeRest encodes all changes that Prepare has not encoded.
+// encodeRest encodes all changes that Prepare has not encoded, the changes to the audit log, and
+// the single meta record, which holds the machine's time and counters and is in every checkpoint.
 func (m *Machine) encodeRest() {
 	for m.encodeNext() {
 	}
@@ -117,14 +154,16 @@ func (m *Machine) encodeRest() {
 	for _, r := range m.audit.appendChanged(nil) {
 		m.dirty.versions.push(r)
 	}
-	m.dirty.unprepared = math.MaxInt // changes before the next Prepare do not count as backlog growth
+	// The first Prepare of the next checkpoint must see no growth of the backlog, or it would
+	// encode all changes since now in one call.
+	m.dirty.unprepared = math.MaxInt
 }
 
 // lastVersions returns the last version of each record, sorted by kind and key.
 func lastVersions(versions *series[Record]) []Record {
 	type version struct {
 		Record
-		number int
+		number int // position in versions; higher is newer
 	}
 	all := make([]version, versions.len())
 	for i := range all {
@@ -135,13 +174,15 @@ func lastVersions(versions *series[Record]) []Record {
 	})
 	last := make([]Record, 0, len(all))
 	for i := range all {
-		if next := i + 1; next == len(all) || compareRecords(all[next].Record, all[i].Record) != 0 {
+		superseded := i+1 < len(all) && compareRecords(all[i+1].Record, all[i].Record) == 0
+		if !superseded {
 			last = append(last, all[i].Record)
 		}
 	}
 	return last
 }
 
+// compareRecords orders records by kind and key. Versions of the same record compare equal.
 func compareRecords(a, b Record) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Key, b.Key))
 }
