@@ -9,6 +9,20 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file lists the access that each gRPC method requires.
+//
+// A caller has roles on queues, and each role allows a set of actions, such as Observe or Operate
+// (role.go). A method's rule names the action that the caller needs, and a scope that says on
+// which queues. The rule is enforced in two steps:
+//
+//  1. Before the handler runs, Guard.admit checks what it can without looking at the request:
+//     usually that the caller has the action on at least one queue, or on all queues.
+//  2. For the scopes named, served and listed, the queues depend on the request. The handler
+//     checks them against a permit.Permit, which holds the caller's rights.
+//
+// The table of methods in docs/security.md is generated from these rules. Run make generate after
+// changing one.
+
 // scope specifies the queues on which a caller must have a method's action.
 type scope uint8
 
@@ -20,20 +34,24 @@ const (
 	// changes. See package permit.
 	named
 
-	// served is like named, but the worker role on those queues is also sufficient.
+	// served is like named, but the worker role on those queues is also sufficient, so that a
+	// worker can read its own session without a second role.
 	served
 
-	// listed requires the action on any queue. The response is restricted to the caller's queues.
+	// listed requires the action on at least one queue. It is for lists and searches, whose
+	// handlers restrict the response to the caller's queues.
 	listed
 
-	// somewhere requires the action on any queue. The request and response involve no
-	// particular one.
+	// somewhere requires the action on at least one queue. It is for methods that involve no
+	// particular queue, so the handler has nothing more to check.
 	somewhere
 
 	// everywhere requires the action on all queues.
 	everywhere
 
-	// membership admits any authenticated caller or, for Administer, an admin or a member.
+	// membership is for methods that concern the cluster or the caller instead of queues. With
+	// the action Administer, the caller must be an admin or another member of the cluster. With
+	// any other action, being authenticated is sufficient.
 	membership
 
 	// tokenInRequest leaves it to the handler to authenticate a token in the request message.
@@ -46,8 +64,8 @@ const (
 
 // rule is the access that a method requires.
 type rule struct {
-	action Action
-	scope  scope
+	action Action // what the caller must be allowed to do
+	scope  scope  // on which queues
 }
 
 // open reports whether a request is admitted without a token in its headers.
@@ -74,7 +92,8 @@ var rules = map[string]rule{
 	pb.TaskService_DeleteTasks_FullMethodName:    {Operate, named},
 	pb.TaskService_ResetTasks_FullMethodName:     {Operate, named},
 
-	// An import chooses its own IDs, workflows and fencing tokens.
+	// An import chooses its own task IDs, workflows and fencing tokens. All queues share these
+	// numbers, so access to some queues is not sufficient.
 	pb.TaskService_ImportTasks_FullMethodName: {Operate, everywhere},
 
 	pb.WorkflowService_EnqueueGraph_FullMethodName:   {Produce, named},
@@ -139,7 +158,7 @@ var rules = map[string]rule{
 	pb.WorkerService_Snooze_FullMethodName:       {Work, named},
 	pb.WorkerService_Release_FullMethodName:      {Work, named},
 	pb.WorkerService_ListWorkers_FullMethodName:  {Observe, listed},
-	pb.WorkerService_GetWorker_FullMethodName:    {Observe, served}, // for --until-empty
+	pb.WorkerService_GetWorker_FullMethodName:    {Observe, served}, // workers call it for --until-empty
 	pb.WorkerService_DrainWorker_FullMethodName:  {Operate, named},
 	pb.WorkerService_EvictWorker_FullMethodName:  {Operate, named},
 
@@ -179,7 +198,8 @@ var rules = map[string]rule{
 	pb.AccessService_RevokeToken_FullMethodName: {Administer, everywhere},
 	pb.AccessService_ListAudit_FullMethodName:   {Operate, listed},
 
-	// An alert makes the leader send requests to a URL.
+	// Alerts need an admin, because they make the leader send requests to a URL that the caller
+	// chooses.
 	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere},
 	pb.AlertService_ListAlerts_FullMethodName:  {Administer, everywhere},
 	pb.AlertService_DeleteAlert_FullMethodName: {Administer, everywhere},
@@ -206,7 +226,8 @@ var rules = map[string]rule{
 	pb.PeerService_ReadOutput_FullMethodName:   {Administer, membership},
 	pb.PeerService_ReadActivity_FullMethodName: {Administer, membership},
 
-	// KEDA sends no headers.
+	// KEDA, the Kubernetes autoscaler, sends no authorization header, so its token is in the
+	// request message.
 	externalscaler.ExternalScaler_IsActive_FullMethodName:       {Observe, tokenInRequest},
 	externalscaler.ExternalScaler_StreamIsActive_FullMethodName: {Observe, tokenInRequest},
 	externalscaler.ExternalScaler_GetMetricSpec_FullMethodName:  {Observe, tokenInRequest},

@@ -9,8 +9,23 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Commands authorizes commands that are about to be proposed. All their references are resolved
-// in one read; commands that name only queues need none.
+// This file authorizes writes. Package node passes each command to Permit.Commands before
+// proposing it, so a handler cannot forget the check.
+//
+// Rights are granted on queues, but many commands name a task, batch or schedule instead.
+// Authorization therefore has two steps:
+//
+//  1. collect checks the queues that a command names, and gathers its other resources in a
+//     references value. Methods such as scheduleName and sessionID check nothing yet: they
+//     return a function for the second step.
+//  2. authorize (references.go) looks up the queues of those resources in the replicated state,
+//     and checks them.
+//
+// Most checks use p.Method, the queues on which the caller may use the requested method. An
+// enqueue needs p.Produce, and also p.Link if the new task changes or depends on other tasks.
+
+// Commands authorizes commands that are about to be proposed, and returns an error unless the
+// caller may propose them all. It reads the state only if they name resources other than queues.
 func (p *Permit) Commands(ctx context.Context, commands ...task.Command) error {
 	if p == nil { // the caller is unrestricted
 		return nil
@@ -36,20 +51,20 @@ func (p *Permit) Commands(ctx context.Context, commands ...task.Command) error {
 // callers until it is listed here.
 func (p *Permit) collect(refs *references, command task.Command) error {
 	switch c := command.(type) {
-	case *task.Request:
+	case *task.Request: // a wrapper that adds a request ID
 		return p.collect(refs, c.Command)
 
 	// Tasks.
 	case *task.Enqueue:
-		return p.newTasks(refs, c.Tasks)
+		return p.collectNewTasks(refs, c.Tasks)
 	case *task.EnqueueGraph:
-		return p.newTasks(refs, c.Tasks)
+		return p.collectNewTasks(refs, c.Tasks)
 	case *task.Replace:
 		refs.tasks = append(refs.tasks, c.ID)
 		return p.newTask(refs, &c.Task)
 	case *task.Correct:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.correctionTarget(c))
+		refs.add(p.correctionTarget(c)) // the queues that the corrected task will reach
 	case *task.Move:
 		refs.tasks = append(refs.tasks, c.IDs...)
 		return p.queue(p.Method, c.Queue)
@@ -74,11 +89,11 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	case *task.CancelWorkflow:
 		refs.add(p.workflowID(c.ID))
 	case *task.CreateBatch:
-		return p.callbacks(refs, c.Callbacks[:])
+		return p.collectCallbacks(refs, c.Callbacks[:])
 	case *task.CloseBatch:
 		refs.batches = append(refs.batches, c.ID)
 	case *task.CancelBatch:
-		refs.cancelled = append(refs.cancelled, c.ID)
+		refs.cancelled = append(refs.cancelled, c.ID) // the batch and its unfinished tasks
 	case *task.StartOperation:
 		return p.queue(p.Method, c.Plan.Queue)
 	case *task.AbortOperation:
@@ -86,7 +101,7 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 
 	// Queues.
 	case *task.SetQueue:
-		return p.setQueue(c)
+		return p.checkQueueSettings(c)
 	case *task.SetQueueMode:
 		return p.queue(p.Method, c.Queue)
 	case *task.HoldTasks:
@@ -102,7 +117,7 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 
 	// Schedules.
 	case *task.PutSchedule:
-		return p.putSchedule(refs, c)
+		return p.collectSchedule(refs, c)
 	case *task.DeleteSchedule:
 		refs.add(p.scheduleName(c.Name))
 	case *task.SetSchedulePaused:
@@ -132,15 +147,15 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 
 	// Durable steps.
 	case *task.WriteJournal:
-		return p.writeJournal(refs, c)
+		return p.collectJournalWrites(refs, c)
 	case *task.Signal:
 		return p.signal(refs, c)
 	case *task.Rewind:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.repetition(c))
+		refs.add(p.repetition(c)) // the queues in which the task and its children run
 	case *task.CompleteStep:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.input(c.ID))
+		refs.add(p.input(c.ID)) // the queue in which a handler receives the step's result
 
 	default:
 		return p.deny(p.Method, "all queues")
@@ -148,9 +163,9 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	return nil
 }
 
-// setQueue checks a queue and its dead-letter queue. Sending dead letters there amounts to
-// enqueueing.
-func (p *Permit) setQueue(c *task.SetQueue) error {
+// checkQueueSettings checks a queue and its dead-letter queue. The caller must be allowed to
+// enqueue to the latter, because the setting sends failed tasks there.
+func (p *Permit) checkQueueSettings(c *task.SetQueue) error {
 	if err := p.queue(p.Method, c.Queue); err != nil {
 		return err
 	}
@@ -160,9 +175,9 @@ func (p *Permit) setQueue(c *task.SetQueue) error {
 	return p.queue(p.Produce, c.Settings.DeadLetterQueue)
 }
 
-// putSchedule checks the queues of the new schedule, and adds the schedule that it may replace
-// to refs.
-func (p *Permit) putSchedule(refs *references, c *task.PutSchedule) error {
+// collectSchedule checks the queues of a new schedule. It also adds the name to refs, because the
+// command replaces any schedule with that name, which may use other queues.
+func (p *Permit) collectSchedule(refs *references, c *task.PutSchedule) error {
 	refs.add(p.scheduleName(c.Name))
 
 	schedule := &task.Schedule{Template: c.Template, Group: c.Group}
@@ -175,8 +190,9 @@ func (p *Permit) putSchedule(refs *references, c *task.PutSchedule) error {
 	return nil
 }
 
-// writeJournal adds the writing tasks to refs, and checks the children that they spawn.
-func (p *Permit) writeJournal(refs *references, c *task.WriteJournal) error {
+// collectJournalWrites handles writes to journals, in which running tasks record their durable
+// steps. It adds those tasks to refs, and checks the child tasks that the steps enqueue.
+func (p *Permit) collectJournalWrites(refs *references, c *task.WriteJournal) error {
 	for i := range c.Writes {
 		write := &c.Writes[i]
 		refs.tasks = append(refs.tasks, write.ID)
@@ -190,9 +206,9 @@ func (p *Permit) writeJournal(refs *references, c *task.WriteJournal) error {
 	return nil
 }
 
-// newTasks checks the tasks of an enqueue. Debouncing changes an existing task, so it needs a
-// further check.
-func (p *Permit) newTasks(refs *references, tasks []task.NewTask) error {
+// collectNewTasks calls newTask for each task of an enqueue. A debounced task replaces the payload
+// of the existing task with its unique key, so a check of that task is added to refs.
+func (p *Permit) collectNewTasks(refs *references, tasks []task.NewTask) error {
 	for i := range tasks {
 		if err := p.newTask(refs, &tasks[i]); err != nil {
 			return err
@@ -204,8 +220,9 @@ func (p *Permit) newTasks(refs *references, tasks []task.NewTask) error {
 	return nil
 }
 
-// callbacks checks the callbacks of a batch. Those that are not set are nil.
-func (p *Permit) callbacks(refs *references, callbacks []*task.NewTask) error {
+// collectCallbacks calls newTask for the callbacks of a batch, which are the tasks that it enqueues
+// to report its outcome. Callbacks that are not set are nil.
+func (p *Permit) collectCallbacks(refs *references, callbacks []*task.NewTask) error {
 	for _, t := range callbacks {
 		if t == nil {
 			continue
@@ -220,7 +237,9 @@ func (p *Permit) callbacks(refs *references, callbacks []*task.NewTask) error {
 // newTask checks the queues of a new task, and adds the existing tasks and the batch that it
 // names to refs.
 func (p *Permit) newTask(refs *references, t *task.NewTask) error {
-	if t.IsRefused() { // the command is being proposed again
+	if t.IsRefused() {
+		// A quota refused the task when the command was first proposed. Only a placeholder is
+		// left, which enqueues nothing.
 		return nil
 	}
 
@@ -237,7 +256,8 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
 
-	// A caller who may not enqueue here at all gets the denial from queuesOf instead.
+	// The enqueuer role allows only tasks that involve no others. Name the option if it is the
+	// obstacle; a caller who may not enqueue here at all gets the denial from queuesOf instead.
 	option := linkingOption(t)
 	if option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
 		return fault.New(codes.PermissionDenied, "denied",
@@ -247,7 +267,8 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	return p.queuesOf(t)
 }
 
-// queuesOf authorizes the enqueue of a task, and that of its failure task.
+// queuesOf checks that the caller may enqueue to a task's queue, and to the queue of the task that
+// is enqueued if it fails.
 func (p *Permit) queuesOf(t *task.NewTask) error {
 	if err := p.queue(p.Produce, t.Queue); err != nil {
 		return err
