@@ -18,6 +18,21 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file serves one enqueue connection: a connection on which the Go SDK sends small Enqueue
+// requests, one at a time, without the cost of an HTTP/2 stream for each. Package enqueuewire
+// defines the frames. Server (server.go) has read Hello when it creates the conn.
+//
+//	client sends     server sends                     method
+//	Hello            Accept                           open
+//	Open (token)     Ready or Status                  open
+//	Request          [Leader] Response, or Status     respond, for each request
+//	                 Closing                          serve
+//
+// Requests go to the same handler as gRPC requests, so open builds a context like that of gRPC.
+//
+// The connection ends when the client is idle for too long, breaks the protocol or disconnects.
+// Other goroutines end it with drain or Abort, which interrupt its I/O by expiring a deadline.
+
 const (
 	// deadlineSlack is added to the idle timeout, so that the deadline moves at most once in
 	// this time instead of for every request. A client still has at least
@@ -28,8 +43,9 @@ const (
 	// cannot hold up a shutdown.
 	closingTimeout = time.Second
 
-	// keptBuffer is the largest write buffer that is kept for the next response.
-	keptBuffer = 4 << 10
+	// maxKeptBuffer is the largest write buffer that is kept for the next response, so that
+	// one large response does not hold its memory for the life of the connection.
+	maxKeptBuffer = 4 << 10
 )
 
 // conn is one enqueue connection. A single goroutine reads a request, handles it and writes the
@@ -43,12 +59,12 @@ type conn struct {
 
 	// Owned by the goroutine that calls serve.
 	in   *bufio.Reader
-	out  []byte // always empty; frames are built in its capacity
-	call call
+	out  []byte         // always empty; frames are built in its capacity
+	call headerRecorder // receives the response header of the current request
 
 	mu       sync.Mutex // guards the fields below, and the connection's deadlines
 	extended time.Time  // when the deadline was last moved
-	ending   bool       // once set, extend no longer moves the deadline
+	ending   bool       // once set, extendDeadline no longer moves the deadline
 }
 
 func newConn(network net.Conn, cfg *Config) *conn {
@@ -59,19 +75,19 @@ func newConn(network net.Conn, cfg *Config) *conn {
 func (c *conn) serve(ctx context.Context) {
 	defer c.network.Close()
 
-	ctx, ok := c.open(ctx) // within the deadline of the handshake
+	// The deadline that gRPC set for its handshake is still in force, and bounds open.
+	ctx, ok := c.open(ctx)
 	if !ok {
 		return
 	}
 
-	for c.extend() {
+	for c.extendDeadline() {
 		kind, size, err := enqueuewire.ReadHeader(c.in, enqueuewire.MaxRequest)
 		if err != nil || kind != enqueuewire.Request {
 			break
 		}
-		settled := c.respond(ctx, size)
-		if !settled {
-			return
+		if outcomeKnown := c.respond(ctx, size); !outcomeKnown {
+			return // Closing would wrongly promise that the request had no effect
 		}
 	}
 
@@ -79,7 +95,8 @@ func (c *conn) serve(ctx context.Context) {
 	c.send(enqueuewire.AppendText(c.out, enqueuewire.Closing, ""))
 }
 
-// open authenticates the client, and returns the context of its requests.
+// open authenticates the client, and returns the context of its requests. It returns false if the
+// client is refused or the connection fails.
 func (c *conn) open(ctx context.Context) (context.Context, bool) {
 	if _, err := io.WriteString(c.network, enqueuewire.Accept); err != nil {
 		return nil, false
@@ -105,9 +122,11 @@ func (c *conn) open(ctx context.Context) (context.Context, bool) {
 	return ctx, c.send(ready)
 }
 
-// respond handles a request. It returns false if the request may have been applied without a
-// response, which rules out Closing.
-func (c *conn) respond(ctx context.Context, size int) bool {
+// respond reads a request body of size bytes, handles the request and sends the response. It
+// reports whether the client can know the outcome: either a response was sent, or the request had
+// no effect and the connection is about to end with Closing.
+func (c *conn) respond(ctx context.Context, size int) (outcomeKnown bool) {
+	// The request counts against the member's memory budget while it is read and handled.
 	memory := c.cfg.Budget.NewRequest()
 	req := &pb.EnqueueRequest{}
 	body := &io.LimitedReader{R: c.in, N: int64(size)}
@@ -128,9 +147,11 @@ func (c *conn) respond(ctx context.Context, size int) bool {
 	return c.sendResponse(resp)
 }
 
-// reject refuses a request that could not be read, and returns the result for respond.
-func (c *conn) reject(ctx context.Context, body *io.LimitedReader, cause error) bool {
-	// The next frame starts after the rest of the body.
+// reject refuses a request that could not be read because of cause. body is its unread part. The
+// result has the same meaning as that of respond.
+func (c *conn) reject(ctx context.Context, body *io.LimitedReader, cause error) (outcomeKnown bool) {
+	// Skip the rest of the body. If that fails, the start of the next frame is unknown, so the
+	// connection must end.
 	_, err := io.Copy(io.Discard, body)
 	if err != nil || body.N > 0 {
 		c.drain()
@@ -165,16 +186,16 @@ func (c *conn) sendStatus(failure error) bool {
 
 // send writes frames that were appended to c.out, and reports whether it succeeded.
 func (c *conn) send(frames []byte) bool {
-	if cap(frames) <= keptBuffer {
+	if cap(frames) <= maxKeptBuffer {
 		c.out = frames[:0]
 	}
 	_, err := c.network.Write(frames)
 	return err == nil
 }
 
-// extend extends the deadline for the client's next request. It returns false if the connection
+// extendDeadline gives the client time for its next request. It returns false if the connection
 // is ending.
-func (c *conn) extend() bool {
+func (c *conn) extendDeadline() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -188,10 +209,11 @@ func (c *conn) extend() bool {
 	return true
 }
 
-// drain ends the connection after the request that is being handled.
+// drain ends the connection after the request that is being handled. It interrupts only reads, so
+// that the response can still be written.
 func (c *conn) drain() { c.end(c.network.SetReadDeadline) }
 
-// Abort implements intake.Aborter. It also interrupts a write.
+// Abort ends the connection, and interrupts both reads and writes. It implements intake.Aborter.
 func (c *conn) Abort() { c.end(c.network.SetDeadline) }
 
 // end marks the connection as ending, and interrupts the calls that setDeadline applies to.
@@ -202,19 +224,22 @@ func (c *conn) end(setDeadline func(time.Time) error) {
 	_ = setDeadline(time.Unix(1, 0)) // a deadline in the past interrupts a blocked call
 }
 
-// call is the grpc.ServerTransportStream of the current request. It keeps the leader's address
-// from the response header.
-type call struct{ leader string }
+// headerRecorder implements grpc.ServerTransportStream, through which handlers set response
+// headers. The protocol has a frame only for the leader's address, so all other headers and the
+// trailers are dropped.
+type headerRecorder struct {
+	leader string // the leader's API address if the request was forwarded, or empty
+}
 
-func (*call) Method() string { return pb.TaskService_Enqueue_FullMethodName }
+func (*headerRecorder) Method() string { return pb.TaskService_Enqueue_FullMethodName }
 
-func (c *call) SetHeader(md metadata.MD) error {
+func (h *headerRecorder) SetHeader(md metadata.MD) error {
 	if leader := md.Get(fault.LeaderHeader); len(leader) > 0 {
-		c.leader = leader[0]
+		h.leader = leader[0]
 	}
 	return nil
 }
 
-func (c *call) SendHeader(md metadata.MD) error { return c.SetHeader(md) }
+func (h *headerRecorder) SendHeader(md metadata.MD) error { return h.SetHeader(md) }
 
-func (*call) SetTrailer(metadata.MD) error { return nil }
+func (*headerRecorder) SetTrailer(metadata.MD) error { return nil }

@@ -25,47 +25,32 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// dialGateway opens the connections to the gRPC server in this process.
-func (s *Server) dialGateway() (*members.Lanes, error) {
-	lanes, err := members.NewLanes(s.cfg.LongPerConn, s.cfg.LongRequests, s.dialInProcess)
-	if err != nil {
-		return nil, fmt.Errorf("api: gateway: %w", err)
-	}
+// This file is the gateway, which serves the gRPC methods as JSON over HTTP. serveAPI finds the
+// route of a request (routes.go), handle decodes the request and calls the method, and respond
+// writes the result. Errors are written by refuse (errors.go).
+//
+// A request reaches its method in one of two ways. Both pass the interceptors of the gRPC server,
+// so authorization, limits and forwarding to the leader are the same as for a gRPC client.
+//
+//   - A short request is a function call, Config.Direct. This skips HTTP/2 framing and its
+//     goroutine handoffs (docs/adr/0022-small-requests.md).
+//   - A long request is one whose duration the caller controls, such as a long poll. It is sent
+//     on a pool of in-process gRPC connections, which limits how many such requests can wait.
 
-	// Teams share the limit on long requests. The guard finds the team in incoming metadata,
-	// but here the request is still outgoing.
-	lanes.ShareBy(func(ctx context.Context) task.Team {
-		md, _ := metadata.FromOutgoingContext(ctx)
-		incoming := metadata.NewIncomingContext(ctx, md)
-		return s.cfg.Guard.Team(incoming, access.Clients)
-	})
-	return lanes, nil
-}
-
-// dialInProcess opens one connection to the gRPC server. It never leaves the process, so it
-// needs no TLS.
-func (s *Server) dialInProcess() (*grpc.ClientConn, error) {
-	dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
-	return grpc.NewClient("passthrough:///rowlock",
-		grpc.WithContextDialer(dial),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage)),
-	)
-}
-
-// serveAPI handles every route of a gRPC method. It calls the gRPC server in process, so that
-// HTTP requests pass the same interceptors and limits.
+// serveAPI is the HTTP handler for all routes that have a gRPC method.
 func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength > MaxBody {
+		// Discard the body first, because a client may read the response only after sending it.
 		drainUnlessExpecting(w, r, maxOversized)
 		refuse(w, errBodyTooLarge)
 		return
 	}
-	dropEmptyObject(r)
 
+	// curl labels the body {} as a form. Relabel it as JSON, because forms are routed differently.
+	dropEmptyObject(r)
 	route, parameter := findRoute(w, r)
 	if route == nil {
-		return
+		return // findRoute has written the error
 	}
 
 	response, err := s.handle(w, r, route, parameter)
@@ -76,8 +61,11 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	respond(w, response)
 }
 
-// handle decodes a request and returns its response. The request's memory is released before
-// the response is written, so that a client cannot hold it by reading slowly.
+// handle decodes a request, calls the route's method and returns its response. parameter is the
+// variable part of the path, such as a task ID.
+//
+// The request counts against the member's memory budget until handle returns. That is before the
+// response is written, so a client cannot hold the memory by reading slowly.
 func (s *Server) handle(
 	w http.ResponseWriter, r *http.Request, route *route, parameter string,
 ) (proto.Message, error) {
@@ -96,13 +84,12 @@ func (s *Server) handle(
 		return nil, err
 	}
 
-	// A short request calls its handler directly, which is faster (ADR 22).
 	if !members.IsLong(route.method, request) {
 		ctx = metadata.NewIncomingContext(ctx, metadataOf(r))
 		return s.cfg.Direct(ctx, route.method, request)
 	}
 
-	// A long request takes the connection, which limits how many can wait.
+	// For a long request, the gateway is a gRPC client, so the metadata is outgoing.
 	ctx = metadata.NewOutgoingContext(ctx, metadataOf(r))
 	response := route.response.New().Interface()
 	err = s.gateway.Invoke(ctx, route.method, request, response)
@@ -115,6 +102,8 @@ func contextOf(r *http.Request, route *route) (context.Context, error) {
 	if _, ok := r.Header["Grpc-Timeout"]; !ok {
 		return r.Context(), nil
 	}
+
+	// AnnotateContext parses the header. It takes its options from a mux; the defaults suffice.
 	return runtime.AnnotateContext(r.Context(), runtime.NewServeMux(), r, route.method)
 }
 
@@ -126,8 +115,8 @@ var passedHeaders = []struct{ header, key string }{
 	{"Rowlock-Reason", access.ReasonHeader},
 }
 
-// metadataOf returns the client's address and the passed headers, without values that gRPC does
-// not allow.
+// metadataOf returns the gRPC metadata of a request: its passedHeaders and the client's address.
+// Values that are not printable ASCII are omitted, because gRPC does not allow them.
 func metadataOf(r *http.Request) metadata.MD {
 	md := metadata.MD{}
 	for _, passed := range passedHeaders {
@@ -154,6 +143,7 @@ func unprintable(text string) bool {
 // have megabytes of payloads, which the pool would otherwise keep for small responses.
 const maxPooledResponse = 256 << 10
 
+// responseBuffers holds the buffers in which respond encodes responses.
 var responseBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // respond writes a successful response as JSON.
@@ -174,4 +164,33 @@ func respond(w http.ResponseWriter, response proto.Message) {
 	header["Content-Type"] = []string{"application/json"}
 	header["Content-Length"] = []string{strconv.Itoa(len(text))}
 	write(w, text)
+}
+
+// dialGateway returns a pool of connections to the gRPC server in this process.
+func (s *Server) dialGateway() (*members.Lanes, error) {
+	lanes, err := members.NewLanes(s.cfg.LongPerConn, s.cfg.LongRequests, s.dialInProcess)
+	if err != nil {
+		return nil, fmt.Errorf("api: gateway: %w", err)
+	}
+
+	// The limit on long requests is shared between teams, which are groups of callers (see
+	// task.Team). The guard finds the team from the credentials in incoming metadata, but the
+	// pool sees the request on the client's side, so the metadata must be converted.
+	lanes.ShareBy(func(ctx context.Context) task.Team {
+		md, _ := metadata.FromOutgoingContext(ctx)
+		incoming := metadata.NewIncomingContext(ctx, md)
+		return s.cfg.Guard.Team(incoming, access.Clients)
+	})
+	return lanes, nil
+}
+
+// dialInProcess opens one connection to the gRPC server. It never leaves the process, so it
+// needs no TLS.
+func (s *Server) dialInProcess() (*grpc.ClientConn, error) {
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
+	return grpc.NewClient("passthrough:///rowlock",
+		grpc.WithContextDialer(dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage)),
+	)
 }
