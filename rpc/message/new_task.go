@@ -1,29 +1,37 @@
 package message
 
 import (
-	"bytes"
-	"encoding/json"
-	"math"
-	"slices"
 	"sync"
-
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file converts the API's new tasks to those of the state machine. It checks what needs no
-// state, before anything is proposed. Errors name the API's fields. The first argument of checks
-// such as CheckLength is a prefix for that name, which is empty for a task's own fields.
+// This file converts the API's new tasks (pb.NewTask) to those of the state machine
+// (task.NewTask). It checks everything that needs no state, so that an invalid task is rejected
+// before it reaches the Raft log. rpc/rowlockv1/task.proto describes each field.
+//
+// NewTasks converts a request by calling NewTask for each task, which has three steps:
+//
+//  1. CheckWords rejects control characters.
+//  2. newTaskFields converts the payload (payload.go) and the options, with one function for each
+//     group of options, such as setTimes.
+//  3. setDependencies (dependency.go) converts the references to the task's parents.
+//
+// The steps are separate because graphs (graph.go) and imports (import.go) combine them
+// differently.
+//
+// Errors name the API's fields. The first argument of checks such as CheckLength is a prefix for
+// that name, which is empty for a task's own fields.
 
 // defaultPriority is the priority of a task that does not set one. It is in the middle of the
 // range from 0 to 9, so that other tasks can go before or after it.
 const defaultPriority = 5
 
 // NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the
-// whole request. The result shares the request's strings and payloads.
+// whole request. The result shares the request's strings and payloads. The caller may pass it to
+// Reuse when it is no longer needed.
 func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	if len(in) == 0 {
 		return nil, fault.Invalid("tasks is required: at least one task")
@@ -32,13 +40,13 @@ func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 		return nil, fault.OverLimit("tasks", len(in), "tasks", l.BatchTasks, fault.SplitRequest)
 	}
 
-	out := newList(len(in))
+	out := newTaskList(len(in))
 	size := 0
 	for i, t := range in {
 		if err := l.NewTask(&out[i], t); err != nil {
 			return nil, InTask(err, i, len(in))
 		}
-		size += SizeOf(&out[i]) - newTaskOverhead
+		size += SizeOf(&out[i]) - newTaskOverhead // the limit excludes the fixed cost per task
 	}
 	if size > l.BatchBytes {
 		return nil, fault.OverLimit("tasks", size, "bytes", l.BatchBytes, fault.SplitRequest)
@@ -46,7 +54,17 @@ func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	return out, nil
 }
 
-// NewTask validates and converts a task that is not part of a graph.
+// InTask prefixes an error with the index i of its task among the n tasks of a request. The index
+// is omitted if there is only one task.
+func InTask(err error, i, n int) error {
+	if n == 1 {
+		return err
+	}
+	return fault.Invalid("tasks[%d].%v", i, err)
+}
+
+// NewTask validates t and converts it into out. It is not for the tasks of a graph (EnqueueGraph),
+// which can depend on each other by name.
 func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
 	if err := l.newTaskChecked(out, t); err != nil {
 		return err
@@ -141,7 +159,7 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 	if err := setTimes(out, t); err != nil {
 		return err
 	}
-	if err := setLimits(out, t); err != nil {
+	if err := setRetryPolicy(out, t); err != nil {
 		return err
 	}
 	if err := setUnique(out, t); err != nil {
@@ -151,84 +169,6 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 		return err
 	}
 	return setAttributes(out, t)
-}
-
-// Payload returns a task's payload, given as either bytes or a JSON value, and checks its size.
-// A JSON value is encoded compactly.
-func (l Limits) Payload(payload []byte, value *structpb.Value) ([]byte, error) {
-	return bytesOrJSON("payload", payload, value, l.PayloadBytes)
-}
-
-// Result is like Payload for a task's result.
-func (l Limits) Result(result []byte, value *structpb.Value) ([]byte, error) {
-	return bytesOrJSON("result", result, value, l.ResultBytes)
-}
-
-// bytesOrJSON returns the content of a field that has a second form, FIELD_json.
-func bytesOrJSON(field string, data []byte, value *structpb.Value, limit int) ([]byte, error) {
-	if value != nil {
-		if len(data) > 0 {
-			return nil, fault.Invalid("%s and %s_json are mutually exclusive", field, field)
-		}
-		var err error
-		data, err = encodeJSON(field, value)
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	if len(data) > limit {
-		return nil, fault.OverLimit(field, len(data), "bytes", limit,
-			"store the data elsewhere and pass a reference")
-	}
-	return data, nil
-}
-
-// InTask prefixes an error with the index i of its task, unless the request has only one task.
-func InTask(err error, i, n int) error {
-	if n == 1 {
-		return err
-	}
-	return fault.Invalid("tasks[%d].%v", i, err)
-}
-
-// encodeJSON encodes a value deterministically.
-func encodeJSON(field string, v *structpb.Value) ([]byte, error) {
-	if !isJSON(v) {
-		return nil, fault.Invalid("%s_json is not valid JSON", field)
-	}
-
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v.AsInterface()); err != nil {
-		return nil, fault.Invalid("%s_json is not valid JSON: %v", field, err)
-	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
-}
-
-// isJSON reports whether v can be represented in JSON, which has no NaN, infinity or value
-// without a kind.
-func isJSON(v *structpb.Value) bool {
-	switch k := v.GetKind().(type) {
-	case nil:
-		return false
-	case *structpb.Value_NumberValue:
-		return !math.IsNaN(k.NumberValue) && !math.IsInf(k.NumberValue, 0)
-	case *structpb.Value_ListValue:
-		for _, e := range k.ListValue.GetValues() {
-			if !isJSON(e) {
-				return false
-			}
-		}
-	case *structpb.Value_StructValue:
-		for _, e := range k.StructValue.GetFields() {
-			if !isJSON(e) {
-				return false
-			}
-		}
-	}
-	return true
 }
 
 // setTimes validates and converts when a task may run, and for how long.
@@ -253,8 +193,8 @@ func setTimes(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setLimits validates and converts how often and how soon a task is retried.
-func setLimits(out *task.NewTask, t *pb.NewTask) (err error) {
+// setRetryPolicy validates and converts how often and how soon a task is retried.
+func setRetryPolicy(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.MaxAttempts, err = Attempts("max_attempts", t.GetMaxAttempts())
 	if err != nil {
 		return err
@@ -267,8 +207,9 @@ func setLimits(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setUnique validates and converts the unique key and its options. It must run after setTimes,
-// because a debounced task needs its delay.
+// setUnique validates and converts the unique key, which deduplicates tasks, and the mode, which
+// says what happens if another task has the key. It must run after setTimes, because setDebounce
+// reads the delay.
 func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "unique_key", t.GetUniqueKey(), MaxUniqueKey); err != nil {
 		return err
@@ -305,7 +246,8 @@ func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 	return nil
 }
 
-// setDebounce validates and converts the options of a debounced task.
+// setDebounce validates and converts the options of a debounced task. Each enqueue with the same
+// unique key restarts the delay of such a task. MaxWait, if set, bounds the total wait.
 func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.UniqueMode = task.UniqueDebounce
 	out.MaxWait, err = Microseconds("", "debounce_max_seconds", t.GetDebounceMaxSeconds())
@@ -324,7 +266,9 @@ func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	return nil
 }
 
-// setAttributes validates and converts a task's other keys, its labels and its batch.
+// setAttributes validates and converts the options that group or describe tasks: the fair,
+// singleton and sticky keys, the trace context, the labels and the batch. It also checks the length
+// of the kind.
 func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "kind", t.GetKind(), MaxKind); err != nil {
 		return err
@@ -368,125 +312,21 @@ func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setDependencies validates and converts a task's dependencies. For a task in a graph, refs
-// maps each ref to its task's position, starting at 1. Otherwise refs is nil.
-func setDependencies(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) (err error) {
-	out.DependsOn, err = TaskIDs("", "depends_on", t.GetDependsOn(), MaxParents)
-	if err != nil {
-		return err
-	}
-	if n := len(t.GetDependsOn()) + len(t.GetDependencies()); n > MaxParents {
-		return fault.Invalid("dependencies and depends_on have %d tasks, but may have at most %d: use a batch to wait for more",
-			n, MaxParents)
-	}
-
-	switch t.GetOnParentFailure() {
-	case pb.ParentFailure_parent_failure_default, pb.ParentFailure_dead_letter:
-	case pb.ParentFailure_cancel:
-		out.OnParentFailure = task.ParentFailureCancel
-	default:
-		return fault.Invalid("on_parent_failure %d is unknown: dead_letter or cancel",
-			int32(t.GetOnParentFailure()))
-	}
-
-	if t.GetRef() != "" && refs == nil {
-		return fault.Invalid("ref is only allowed in a graph: omit it, or use EnqueueGraph")
-	}
-	out.Ref = t.GetRef()
-
-	for i, d := range t.GetDependencies() {
-		e, err := edge(i, d, refs)
-		if err != nil {
-			return err
-		}
-		if hasParent(out, e) {
-			return fault.Invalid("dependencies[%d] lists %s a second time",
-				i, d.GetTaskId()+d.GetRef())
-		}
-		out.Edges = append(out.Edges, e)
-	}
-	return nil
-}
-
-// edge validates and converts the i-th dependency of a task.
-func edge(i int, dependency *pb.Dependency, refs map[string]uint32) (out task.Edge, err error) {
-	switch dependency.GetWhen() {
-	case pb.Dependency_unspecified, pb.Dependency_success:
-	case pb.Dependency_failure:
-		out.When = task.OnFailure
-	case pb.Dependency_any:
-		out.When = task.OnAny
-	default:
-		return out, fault.Invalid("dependencies[%d].when %d is unknown: success, failure or any",
-			i, int32(dependency.GetWhen()))
-	}
-
-	id := dependency.GetTaskId()
-	ref := dependency.GetRef()
-	switch {
-	case id != "" && ref != "":
-		err = fault.Invalid("dependencies[%d] has both task_id and ref: set only one", i)
-	case id != "":
-		out.Parent, err = parentByID(i, id)
-	case ref != "":
-		out.Member, err = parentByRef(i, ref, refs)
-	default:
-		err = fault.Invalid("dependencies[%d].task_id is required, or ref in a graph", i)
-	}
-	return out, err
-}
-
-// parentByID parses the task_id of the i-th dependency.
-func parentByID(i int, text string) (task.ID, error) {
-	id, err := task.ParseID(text)
-	if err != nil {
-		return 0, fault.Invalid("dependencies[%d].task_id %q is %v", i, Clip(text), err)
-	}
-	if id == 0 {
-		return 0, fault.Invalid(
-			"dependencies[%d].task_id is not a valid task ID: IDs start at 1", i)
-	}
-	return id, nil
-}
-
-// parentByRef returns the position in the graph that the ref of the i-th dependency names.
-func parentByRef(i int, ref string, refs map[string]uint32) (uint32, error) {
-	if refs == nil {
-		return 0, fault.Invalid("dependencies[%d].ref is only allowed in a graph: use task_id", i)
-	}
-	position := refs[ref]
-	if position == 0 {
-		return 0, fault.Invalid("dependencies[%d].ref %q is not a task in the graph: use a ref from the graph, or task_id for an existing task",
-			i, Clip(ref))
-	}
-	return position, nil
-}
-
-// hasParent reports whether t already depends on the parent of e, under any condition.
-func hasParent(t *task.NewTask, e task.Edge) bool {
-	for _, other := range t.Edges {
-		if other.Parent == e.Parent && other.Member == e.Member {
-			return true
-		}
-	}
-	return e.Parent != 0 && slices.Contains(t.DependsOn, e.Parent)
-}
-
-// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap to
-// allocate. Longer ones are rare.
+// minPooledTasks and maxPooledTasks bound the lengths of pooled slices. Shorter slices are cheap to
+// allocate, and longer ones are rare.
 const (
-	minList = 32
-	maxList = 2 * PartTasks
+	minPooledTasks = 32
+	maxPooledTasks = 2 * PartTasks
 )
 
-// taskLists holds slices for newList.
+// taskLists holds the slices that NewTasks returns, to save a large allocation per request.
 //
 // Invariant: every element of a pooled slice is zero.
 var taskLists = sync.Pool{New: func() any { return new([]task.NewTask) }}
 
-// newList returns n empty tasks.
-func newList(n int) []task.NewTask {
-	if n < minList || n > maxList {
+// newTaskList returns n empty tasks, from the pool if possible.
+func newTaskList(n int) []task.NewTask {
+	if n < minPooledTasks || n > maxPooledTasks {
 		return make([]task.NewTask, n)
 	}
 	list := taskLists.Get().(*[]task.NewTask)
@@ -499,7 +339,7 @@ func newList(n int) []task.NewTask {
 // Reuse returns a slice from NewTasks to the pool. Nothing may still refer to its elements,
 // including a command in flight.
 func Reuse(list []task.NewTask) {
-	if n := len(list); n < minList || n > maxList {
+	if n := len(list); n < minPooledTasks || n > maxPooledTasks {
 		return
 	}
 	clear(list)
