@@ -12,8 +12,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// HoldTasks keeps the tasks of a fair key, a kind or a whole queue from being leased. It
-// returns the hold that is then in force, which is an earlier one if that ends later.
+// This file implements the QueueService methods that place and lift holds.
+//
+// A hold keeps workers from leasing some of a queue's tasks, for a given time or until it is
+// lifted. Running tasks continue, and enqueues are still accepted. The hold's target is the whole
+// queue, one kind of task, or one fair key, which groups the tasks of a customer, for example.
+// A target has at most one hold. task/hold.go implements holds in the state machine.
+//
+// Each handler validates its request, converts it to a command, and calls node.Propose, which
+// authorizes the command, replicates it, and waits until this member has applied it. If the request
+// has an ID, node.Once makes a retry return the recorded result instead of being applied again.
+
+// HoldTasks places a hold, and returns the hold that is then in force. It never shortens a hold:
+// if the target already has one that ends later, that one is kept and returned.
 func (s *queueService) HoldTasks(
 	ctx context.Context, req *pb.HoldTasksRequest,
 ) (*pb.HoldTasksResponse, error) {
@@ -22,14 +33,13 @@ func (s *queueService) HoldTasks(
 		return nil, err
 	}
 
-	// With a request ID, Once makes a retry harmless. Propose authorizes the command, and waits
-	// until this member has applied it.
 	once := node.Once(req.GetRequestId(), command)
 	if _, err := node.Propose(ctx, s.node, once, false /* urgent */); err != nil {
 		return nil, err
 	}
 
-	// The response has no hold if it has already ended.
+	// Read the hold from the state, because it may not be the requested one. If it has already
+	// expired or been lifted, the response has none.
 	resp := &pb.HoldTasksResponse{}
 	s.node.Machine(func(m *task.Machine) {
 		if hold, ok := m.HoldOf(command.Queue, command.Target); ok {
@@ -52,6 +62,8 @@ func holdCommand(ctx context.Context, req *pb.HoldTasksRequest) (*task.HoldTasks
 	if err != nil {
 		return nil, err
 	}
+
+	// In the command, a duration of 0 means no end. A caller who sends 0 is unlikely to mean that.
 	if req.ForSeconds != nil && duration == 0 {
 		return nil, fault.Invalid(
 			"for_seconds must be above 0: omit it for a hold that lasts until it is lifted")
@@ -63,7 +75,7 @@ func holdCommand(ctx context.Context, req *pb.HoldTasksRequest) (*task.HoldTasks
 		For:    duration,
 		Reason: req.GetReason(),
 		SetBy:  node.Author(ctx),
-		Team:   access.From(ctx).TeamIn(req.GetName()),
+		Team:   access.From(ctx).TeamIn(req.GetName()), // the callers that are charged for it
 	}, nil
 }
 
@@ -83,21 +95,23 @@ func (s *queueService) LiftHold(
 		return nil, err
 	}
 
-	// The command returns one item. Any other result was recorded for another request with the
-	// same ID.
+	// The command returns one item, whose field Other is 1 if there was a hold. Any other number
+	// of items was recorded for a different request, whose ID the client has reused.
 	if len(result.Items) != 1 {
 		return nil, fault.ErrMixedUp
 	}
-	return &pb.LiftHoldResponse{Lifted: result.Items[0].Other != 0}, nil
+	lifted := result.Items[0].Other != 0
+	return &pb.LiftHoldResponse{Lifted: lifted}, nil
 }
 
 // holdRequest is a request that places or lifts a hold.
 type holdRequest interface {
-	queueChange
+	queueChange // the queue's name and the request ID
 	GetTarget() *pb.HoldTarget
 }
 
-// holdTarget validates the fields that the requests for holds share, and returns the target.
+// holdTarget validates a request's queue name, request ID and target, and returns the target. An
+// empty fair key or kind is valid, and selects the tasks that have none.
 func holdTarget(req holdRequest) (task.HoldTarget, error) {
 	if err := checkQueueChange(req); err != nil {
 		return task.HoldTarget{}, err
@@ -140,13 +154,14 @@ func viewHold(hold *task.ActiveHold) *pb.Hold {
 	case task.HoldQueue:
 		out.Target.Target = &pb.HoldTarget_WholeQueue{WholeQueue: true}
 	}
-	if hold.Task != 0 {
+	if hold.Task != 0 { // the hold was placed by this task's handler
 		out.TaskId = hold.Task.String()
 	}
 	return out
 }
 
-// viewQueueHolds converts the holds on a whole queue and on its kinds.
+// viewQueueHolds returns the API messages for the holds on a whole queue and on its kinds. It omits
+// those on fair keys, which ListKeys (queue_keys.go) reports with each key.
 func viewQueueHolds(v *raftfsm.View, queue string) (out []*pb.Hold) {
 	for _, h := range v.QueueHolds(queue) {
 		out = append(out, viewHold(&h))

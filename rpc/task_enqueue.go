@@ -2,10 +2,6 @@ package rpc
 
 import (
 	"context"
-	"crypto/sha256"
-	"errors"
-	"fmt"
-	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -18,20 +14,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file turns an Enqueue request into commands, and their results into one result per task.
+// This file implements Enqueue, which turns a request into commands for the state machine, and
+// their results into one result per task:
 //
-// A client makes retries safe with either a request ID, or a producer ID and a sequence number.
-// The state machine records the results under that identity, and replays them for a retry.
+//  1. tasksToEnqueue validates and converts the tasks.
+//  2. enqueueParts splits them into parts that each fit in one log entry, and proposes one command
+//     per part. The parts are applied separately, so a request is not atomic.
+//  3. completePart proposes a part again if one of its tasks depends on a finished task. Finished
+//     tasks are in the history on disk, which the state machine cannot read, so their outcomes
+//     must be added to the command.
+//  4. fillResults converts the result of each part. A single task can be refused, for example by a
+//     full queue, while the others are accepted.
 //
-//   - A part is a run of the request's tasks that fits in one log entry. Each part is one command
-//     with its own recorded result, so a request is not atomic. (fault.Part is unrelated: it
-//     converts an error to the status of one task.)
-//   - A round is one proposal of a part. Another is needed if a task depends on a parent that has
-//     finished, because the state machine cannot read the history; see completePart.
-//   - The remainder of a replayed part is the tasks that were refused by a full or draining queue,
-//     or by a quota. A retry with a request ID tries these again.
-//   - A digest is the client's checksum of its input. It reveals that a request ID is being reused
-//     for other tasks.
+// Clients can retry safely, because the state machine records the result of each part and replays
+// it. task_enqueue_retry.go explains how retries are identified and handled.
 
 // maxRounds limits how often a command is proposed when the state that it was built from keeps
 // changing, for example because parents finish. Usually the second round succeeds. Each further
@@ -46,6 +42,9 @@ func (s *taskService) Enqueue(
 	if err := checkIdempotencyFields(req); err != nil {
 		return nil, err
 	}
+
+	// A digest is the client's checksum of its input, which reveals the reuse of a request ID for
+	// other tasks. A request with only a digest asks whether that input has been enqueued.
 	if req.GetDigest() != 0 {
 		if len(req.GetTasks()) == 0 {
 			return s.checkDigestOnly(ctx, req)
@@ -57,7 +56,8 @@ func (s *taskService) Enqueue(
 
 	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
-		// A client resends a refused request under a new identity, which would repeat applied parts.
+		// A client assumes that a refused request had no effect, and may resend its tasks as a new
+		// request. If a part was applied, NeverRefused therefore reports an unknown outcome.
 		return nil, node.NeverRefused(ctx, err)
 	}
 	for _, part := range replayed {
@@ -72,7 +72,8 @@ func (s *taskService) Enqueue(
 }
 
 // enqueueParts splits a request into parts that each fit in one log entry and are individually
-// idempotent, and proposes them concurrently.
+// idempotent, and proposes them concurrently. reply has one result per task, in the request's
+// order. replayed lists the parts that had already been applied under the same request ID.
 func (s *taskService) enqueueParts(
 	ctx context.Context, req *pb.EnqueueRequest,
 ) (reply []*pb.EnqueueResult, replayed []replayedPart, _ error) {
@@ -151,129 +152,10 @@ func (s *taskService) tasksToEnqueue(
 	return tasks, nil
 }
 
-// replayedPart is a part of a request whose results were recorded under a request ID.
-//
-// Invariant: reply[i] is the result of tasks[i], and points into the response, so a change to
-// it reaches the caller.
-type replayedPart struct {
-	id    string
-	tasks []*pb.NewTask
-	reply []*pb.EnqueueResult
-}
-
-// remainder returns the tasks that their queue had no room for. Their request ID depends only
-// on the recorded response, so every retry derives the same request, and no task is enqueued
-// twice. Every server version must derive it in the same way.
-func (p replayedPart) remainder() (rest replayedPart) {
-	recorded := []byte(p.id)
-	for i, r := range p.reply {
-		switch r.GetError().GetReason() {
-		case "queue_full", "quota_exceeded", "draining":
-			rest.tasks = append(rest.tasks, p.tasks[i])
-			rest.reply = append(rest.reply, r)
-		case "": // accepted
-			recorded = append(recorded, r.GetTaskId()...)
-		}
-	}
-	rest.id = fmt.Sprintf("%x", sha256.Sum256(recorded))
-	return rest
-}
-
-// enqueueRemainder enqueues the remainder of a part and updates its results. It first replays
-// the remainders of earlier retries.
-func (s *taskService) enqueueRemainder(ctx context.Context, part replayedPart) error {
-	for {
-		part = part.remainder()
-		if len(part.tasks) == 0 {
-			return nil
-		}
-
-		req := &pb.EnqueueRequest{Tasks: part.tasks, RequestId: part.id}
-		reply, replayed, err := s.enqueueParts(ctx, req)
-		_, overQuota := errors.AsType[*task.QuotaError](err)
-		if overQuota || errors.Is(err, raftfsm.ErrNoMemory) {
-			// The recorded refusals stand, because an error would hide the tasks that were
-			// accepted.
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-
-		for i, result := range reply {
-			part.reply[i].TaskId = result.GetTaskId()
-			part.reply[i].Existing = result.GetExisting()
-			part.reply[i].Error = result.GetError()
-		}
-		if len(replayed) == 0 {
-			return nil // these results are new, so any refusal among them is current
-		}
-	}
-}
-
-// checkIdempotencyFields validates the request ID or producer sequence. A request with neither
-// is applied again if it is sent again.
-func checkIdempotencyFields(req *pb.EnqueueRequest) error {
-	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
-		return err
-	}
-	switch {
-	case req.GetProducerId() != 0 && req.GetRequestId() != "":
-		return fault.Invalid("producer_id and request_id are mutually exclusive")
-	case req.GetProducerId() != 0 && req.GetSequence() == 0:
-		return fault.Invalid("sequence is required with producer_id: 1, 2, 3 and so on")
-	case req.GetProducerId() == 0 && req.GetSequence() != 0:
-		return fault.Invalid("producer_id is required with sequence")
-	case req.GetDigest() != 0 && req.GetRequestId() == "":
-		return fault.Invalid("digest requires request_id, with which it is remembered")
-	case req.GetAckedBelow() > req.GetSequence():
-		return fault.Invalid("acked_below must not be above sequence")
-	}
-	return nil
-}
-
-// maxClockSkew is the allowed difference between the cluster's clock and the clock that set
-// first_sent_at. A request is treated as this much older, which errs toward refusing a retry
-// instead of applying it twice.
-const maxClockSkew = time.Minute
-
-// checkRetryAge rejects a retry that is so late that the original request may have been applied
-// and its request ID forgotten.
-func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest) error {
-	firstSent, err := message.Moment("", "first_sent_at", req.GetFirstSentAt())
-	if err != nil {
-		return err
-	}
-	if firstSent == 0 {
-		return nil
-	}
-	if req.GetRequestId() == "" {
-		return fault.Invalid(
-			"first_sent_at requires request_id, which identifies a retried request")
-	}
-
-	request := &task.Request{ID: req.GetRequestId(), Command: &task.Enqueue{}}
-	if err := node.Scope(ctx, s.node, request); err != nil {
-		return err
-	}
-
-	earliest := firstSent - maxClockSkew.Microseconds()
-	return s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
-		if v.HasResponse(request) || !v.MayHaveForgotten(request.ID, earliest) {
-			return nil
-		}
-		return fault.New(codes.FailedPrecondition, "request_forgotten",
-			"the request was first sent at %s, "+
-				"too long ago to know whether it was applied: check whether its tasks exist, and if not, "+
-				"use a new request_id",
-			req.GetFirstSentAt().AsTime().Format(time.RFC3339))
-	})
-}
-
 // enqueueCall builds the commands of one Enqueue request.
 type enqueueCall struct {
 	req    *pb.EnqueueRequest
-	digest uint64 // the request's, if the cluster can record it
+	digest uint64 // the request's digest, or 0 if the cluster's feature level cannot record it
 }
 
 // command returns the command for one part of the request.
@@ -313,12 +195,13 @@ func (s *taskService) completePart(
 ) error {
 	var refusals map[int]error // by index in tasks
 	for round := 1; res.Code == task.ResolveAgain && round < maxRounds; round++ {
-		accepted, refused, err := s.resolve(ctx, tasks)
+		accepted, refused, err := s.resolveParents(ctx, tasks)
 		if err != nil {
 			return err
 		}
 
-		// Propose even if no task is left, because a retried request has a recorded result.
+		// Propose even if no task is left. If this is a retry, the proposal returns the recorded
+		// result, in which the tasks may have been accepted.
 		command := call.command(part, accepted)
 		results, err := node.Submit(ctx, s.node, []task.Command{command}, false /* urgent */)
 		if err != nil {
@@ -328,11 +211,11 @@ func (s *taskService) completePart(
 		refusals = refused
 	}
 
-	// This is a retry, and the original request left out some tasks. Resolve the parents again
-	// to find out which.
+	// A replayed result has no items for the tasks that the original request left out because of
+	// their parents. Resolve the parents again to find out which tasks those were.
 	if refusals == nil && res.Code == task.OK && len(res.Items) != len(tasks) {
 		var err error
-		_, refusals, err = s.resolve(ctx, tasks)
+		_, refusals, err = s.resolveParents(ctx, tasks)
 		if err != nil {
 			return err
 		}
@@ -340,8 +223,9 @@ func (s *taskService) completePart(
 	return fillResults(s.node, tasks, res, reply, refusals)
 }
 
-// fillResults sets the results of a part's tasks from the command's result, and from refusals
-// for the tasks that were not proposed.
+// fillResults sets reply[i] to the result of tasks[i]. refusals has the errors of the tasks that
+// were not proposed, by index, and res.Items has one item for each other task, in order. If the
+// counts do not add up, res was recorded for a different request, and the error is ErrMixedUp.
 func fillResults(
 	member node.Inspector,
 	tasks []task.NewTask,
@@ -361,17 +245,17 @@ func fillResults(
 		return fault.ErrMixedUp
 	}
 
-	full := fullQueues{node: member}
+	full := fullQueues{node: member} // describes the limit that a task has hit
 	for i, result := range reply {
 		if err := refusals[i]; err != nil {
-			result.Error = fault.Part(err)
+			result.Error = fault.Part(err) // the status of one task, not of the request
 			continue
 		}
 		item := &items[0]
 		items = items[1:]
 		setResult(result, item)
 
-		// These refusals need the task to explain them.
+		// These errors include details, such as the queue, that the item does not have.
 		switch item.Code {
 		case task.QueueFull:
 			result.TaskId = ""
@@ -406,10 +290,10 @@ func setResult(r *pb.EnqueueResult, item *task.Item) {
 	}
 }
 
-// resolve adds the outcomes of finished parents to the tasks. It returns the tasks that can be
-// enqueued, and an error for each task with a parent that does not exist or can no longer
-// complete.
-func (s *taskService) resolve(
+// resolveParents adds the outcomes of finished parents to the tasks. It returns the tasks that can
+// be enqueued and, by index, an error for each task with a parent that does not exist or can no
+// longer complete.
+func (s *taskService) resolveParents(
 	ctx context.Context, tasks []task.NewTask,
 ) (accepted []task.NewTask, refusals map[int]error, err error) {
 	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
