@@ -220,7 +220,7 @@ func (b *browser) clickOn(t *testing.T, what, find string) {
 }
 
 // clickMissed clicks an element once, and reports whether the click missed. That happens if a live update moves the element after its
-// position was measured. A missed click is suppressed.
+// position was measured, before or while the button is down. A missed click is suppressed.
 func (b *browser) clickMissed(t *testing.T, find string) bool {
 	t.Helper()
 	at := ask[[]float64](t, b, `(async () => {
@@ -232,7 +232,9 @@ func (b *browser) clickMissed(t *testing.T, find string) bool {
 			if (found && String(now) === String(last)) {
 				window.guard = new AbortController();
 				for (const type of ["pointerdown", "mousedown", "pointerup", "mouseup", "click"]) addEventListener(type, (e) => {
-					if (type === "pointerdown") guard.missed = !found.contains(e.target) && String(center(found)) !== String(now);
+					const movedAway = !found.contains(e.target) && String(center(found)) !== String(now);
+					if (type === "pointerdown") guard.missed = movedAway;
+					if (type === "pointerup" && movedAway && found.checkVisibility()) guard.missed = true;
 					if (guard.missed) e.preventDefault(), e.stopImmediatePropagation();
 				}, {capture: true, signal: guard.signal});
 				return now;
