@@ -205,7 +205,8 @@ func (c *Lease) decode(r *reader) {
 //	all but a completion  Delay, Revoke, and Hold if it is set
 //	a suspension          Await, flags
 //
-// If any outcome has MissedSteps, those of each outcome follow the list.
+// If any outcome has MissedSteps, the list is followed by that field of every outcome
+// (journal_missed.go). Revoke and Hold are encoded in hold_record.go.
 func (c *Finish) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Outcomes)))
 	for i := range c.Outcomes {

@@ -14,7 +14,7 @@ import (
 // Invariants:
 //   - pending and running are the numbers of the key's tasks in those states. running is not maintained for the empty key.
 //   - turn and used are 0 if the key has no pending tasks.
-//   - closed is true exactly if a limit throttles the key at the current state time.
+//   - closed is true if and only if a limit throttles the key at the current state time.
 //   - activeWeight is the key's weight while it is active in a queue that shares time; see fair_time.go. Otherwise activeWeight, load and
 //     reading are 0.
 type fairKey struct {

@@ -26,8 +26,8 @@ const (
 	// hold is kept in memory, and a queue can have one for each fair key.
 	MaxHoldReason = 256
 	// maxKindHolds limits the held kinds of a queue, so that one response can list them. With a
-	// kind of 128 bytes, a reason and an author, a hold has at most 640 bytes of text, so 1,000
-	// have 640 kB.
+	// kind of 128 bytes, a reason and an author, a hold has at most 640 bytes of text, so the list
+	// has at most 640 kB.
 	maxKindHolds = 1000
 )
 
@@ -107,8 +107,8 @@ func (h *hold) compare(target HoldTarget) int {
 func (h *ActiveHold) end() Time { return first(h.Until, math.MaxInt64) }
 
 // storedKey returns the key of a target's hold in the state file: a hash of the queue number and
-// the target. Holds and fair keys share a phase of a rewind, so their keys must differ (see
-// rewinder). holdBit ensures that, because no queue number has it.
+// the target. A time rewind visits holds and fair keys in the same pass, so their keys must differ
+// (see rewinder). holdBit ensures that, because no queue number has it.
 func (t HoldTarget) storedKey(queue uint32) uniqueKey {
 	const holdBit = 1 << 31
 	return makeUniqueKey(queue|holdBit, string(t.append(nil)))
@@ -162,8 +162,8 @@ func (t *holdTable) add(m *Machine, queue *queue, target HoldTarget) *hold {
 	return added
 }
 
-// touch marks a changed hold for saving and rehashing, and updates its position among those that
-// end.
+// touch marks a changed hold for saving and rehashing, and updates its position in the heap of holds
+// that have an end time.
 func (t *holdTable) touch(m *Machine, hold *hold) {
 	m.dirty.keyed(KindHold, hold.stored)
 	t.hashes.changed(hold)

@@ -6,7 +6,7 @@ import "strings"
 // parent's journal has an entry with the child's ID, to which the child's outcome is copied.
 // Cancellation flows the other way, from the parent to its children.
 //
-// Invariant: a task has flagChild exactly if its cold fields name a parent.
+// Invariant: a task has flagChild if and only if its cold fields name a parent.
 //
 // An import or a repair can break the link in either direction, so an ID alone proves nothing; see
 // liveChild.

@@ -42,7 +42,7 @@ type JournalWrite struct {
 	// Revision makes a checkpoint write conditional: it is ignored unless the stored revision is
 	// lower. 0 always overwrites.
 	Revision uint64
-	Child    *NewTask // the task to enqueue; set exactly if Kind is EntryChild
+	Child    *NewTask // the task to enqueue; set if and only if Kind is EntryChild
 	Forget   []uint32 // numbers of entries to remove
 	Cancel   []uint32 // numbers of pending entries to cancel, or of signal entries whose messages return to their mailboxes
 

@@ -15,14 +15,14 @@ import (
 //   - A rewind corrects stored times after the state time was set back (time_rewind.go).
 //   - Check verifies indexes and counters against the records (check.go).
 //
-// Each mechanism takes its functions from the table in this file, recordKinds. A new kind is
-// therefore connected in one place, where an omission is easy to see.
+// The table in this file, recordKinds, connects a kind to these mechanisms in one place, where an
+// omission is easy to see.
 
 // Kind is the type of a state file record. Its values are part of the file format, so a new
 // kind goes last. It is unrelated to the kind of a task, which selects a handler.
 type Kind uint8
 
-// The kinds of records that are held entirely in memory. Tasks and history have their own types.
+// The kinds of records that a member loads at startup. Tasks and history have their own types.
 const (
 	KindMeta     Kind = iota + 1 // one record: counters, clock, format
 	KindQueue                    // by queue number
@@ -30,7 +30,7 @@ const (
 	KindProducer                 // by producer ID
 	KindRequest                  // by order of arrival
 	KindUnique                   // unique windows that outlive their task
-	KindTenant                   // fair keys with a turn, rate limit state or their own limits
+	KindTenant                   // fair keys: their place in the round robin, rate limit state and own limits
 	KindSticky                   // the session that last ran each sticky key
 
 	KindSchedule       // schedule definitions, by schedule ID
@@ -102,7 +102,7 @@ type recordKind struct {
 	checks []func(*checker)
 }
 
-// recordKinds has one row for each kind of record. A new row should follow that of KindHold, which
+// recordKinds has one row for each kind of record. Model a new row on that of KindHold, which
 // leaves the logic to the methods of one type, holdTable.
 var recordKinds = [kindEnd]recordKind{
 	liveTasks: {

@@ -52,7 +52,7 @@ func TestTailRoundTrip(t *testing.T) {
 		}
 		isPlain := want.number == 0 && want.text == ""
 		if bytes.Equal(encoded, AppendCommand(nil, &want.Enqueue)) != isPlain {
-			t.Fatalf("%+v: the encoding must be the released one exactly if no new field is set", want)
+			t.Fatalf("%+v: the encoding must be the released one if and only if no new field is set", want)
 		}
 		if err := CheckCommands(encoded); (err == nil) != isPlain {
 			t.Fatalf("%+v: a decoder without the new fields returned %v", want, err)

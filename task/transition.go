@@ -23,7 +23,7 @@ import "fmt"
 //   - queue.live counts each live task under its state.
 //   - A pending task is in one lane, a list in the ready tree (ready_tree.go).
 //   - A running task is in its session's list of leases and in queue.running.
-//   - A task has a timer exactly if slab.deadline is not 0.
+//   - A task has a timer if and only if slab.deadline is not 0.
 
 // states returns a set with one bit for each state.
 func states(to ...State) (set uint16) {

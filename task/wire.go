@@ -277,3 +277,37 @@ func (r *reader) flagged(limit byte) (v byte, flag bool) {
 	}
 	return v, flag
 }
+
+// appendFlags encodes up to eight booleans in one byte, the first in the lowest bit.
+func appendFlags(b []byte, flags ...bool) []byte {
+	var bits byte
+	for i, set := range flags {
+		bits |= byte(b2i(set)) << i
+	}
+	return append(b, bits)
+}
+
+// flags decodes the output of appendFlags. It fails if a bit beyond the given flags is set.
+func (r *reader) flags(flags ...*bool) {
+	bits := r.byteMax(byte(1<<len(flags) - 1))
+	for i, flag := range flags {
+		*flag = bits>>i&1 != 0
+	}
+}
+
+// appendNumbers encodes a list of numbers, such as those of journal entries.
+func appendNumbers(b []byte, numbers []uint32) []byte {
+	b = appendUint(b, uint64(len(numbers)))
+	for _, n := range numbers {
+		b = appendUint(b, uint64(n))
+	}
+	return b
+}
+
+// numbers decodes the output of appendNumbers.
+func (r *reader) numbers() (numbers []uint32) {
+	for range r.count() {
+		numbers = append(numbers, r.uint32())
+	}
+	return numbers
+}

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// TestOptionalFieldsAreNullable follows every route to its schemas, and checks that a field is nullable exactly if it has explicit
+// TestOptionalFieldsAreNullable follows every route to its schemas, and checks that a field is nullable if and only if it has explicit
 // presence and is not required.
 func TestOptionalFieldsAreNullable(t *testing.T) {
 	api, err := openapi3.NewLoader().LoadFromData(OpenAPI3())

@@ -213,7 +213,7 @@ func (s *Service) finishAndLease(
 			call.acceptEmpty()
 		}
 
-		done := s.dispatch.finishOnce(part, leasing)
+		done := s.dispatch.proposeFinish(part, leasing)
 		if err := s.acknowledge(ctx, part, done, resp); err != nil {
 			s.abandon(requester.session, call)
 			return nil, err
@@ -233,11 +233,11 @@ type finishResult struct {
 	err   error       // set if the command failed as a whole
 }
 
-// finishOnce proposes outcomes as a Finish command, and returns the channel that receives its
+// proposeFinish proposes outcomes as a Finish command, and returns the channel that receives its
 // result. Unless requester is nil, the same entry has a Lease command for it, whose tasks are
 // delivered before that result. Unlike a stream in dispatcher.finish, the requester leases only
 // this once.
-func (d *dispatcher) finishOnce(
+func (d *dispatcher) proposeFinish(
 	outcomes []task.Outcome, requester *leaseRequester,
 ) <-chan finishResult {
 	commands := []task.Command{&task.Finish{Outcomes: outcomes}}

@@ -181,7 +181,7 @@ func joinFields(list []string) string {
 	return strings.Join(list, " ")
 }
 
-// field translates a field. The result is "*" exactly if it matches every value. Weekdays become names, which all dialects read alike.
+// field translates a field. The result is "*" if and only if it matches every value. Weekdays become names, which all dialects read alike.
 func (t *translation) field(position int, text string) (string, error) {
 	native := nativeFields[position]
 	foreign := native

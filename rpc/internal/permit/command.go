@@ -256,8 +256,8 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
 
-	// The enqueuer role allows only tasks that involve no others. Name the option if it is the
-	// obstacle; a caller who may not enqueue here at all gets the denial from queuesOf instead.
+	// The enqueuer role allows only tasks that involve no others. If only an option needs another
+	// role, the error names it. A caller who may not enqueue here at all gets the denial from queuesOf instead.
 	option := linkingOption(t)
 	if option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
 		return fault.New(codes.PermissionDenied, "denied",
