@@ -75,7 +75,7 @@ func holdCommand(ctx context.Context, req *pb.HoldTasksRequest) (*task.HoldTasks
 		For:    duration,
 		Reason: req.GetReason(),
 		SetBy:  node.Author(ctx),
-		Team:   access.From(ctx).TeamIn(req.GetName()), // the callers that are charged for it
+		Team:   access.From(ctx).TeamIn(req.GetName()), // the team that is charged for the hold
 	}, nil
 }
 
@@ -95,8 +95,8 @@ func (s *queueService) LiftHold(
 		return nil, err
 	}
 
-	// The command returns one item, whose field Other is 1 if there was a hold. Any other number
-	// of items was recorded for a different request, whose ID the client has reused.
+	// The command returns one item, whose field Other is 1 if there was a hold. A result with
+	// any other number of items belongs to a different request, whose ID the client has reused.
 	if len(result.Items) != 1 {
 		return nil, fault.ErrMixedUp
 	}

@@ -29,9 +29,9 @@ import (
 // Clients can retry safely, because the state machine records the result of each part and replays
 // it. task_enqueue_retry.go explains how retries are identified and handled.
 
-// maxRounds limits how often a command is proposed when the state that it was built from keeps
-// changing, for example because parents finish. Usually the second round succeeds. Each further
-// one means that the state has changed again between a read and the proposal.
+// maxRounds limits how many times a command is proposed when the state that it was built from
+// keeps changing, for example because parents finish. Usually the second round succeeds. Each
+// further one means that the state has changed again between a read and the proposal.
 const maxRounds = 4
 
 // Enqueue adds tasks. A retry with a request ID gets the recorded results, except for the tasks
@@ -60,6 +60,8 @@ func (s *taskService) Enqueue(
 		// request. If a part was applied, NeverRefused therefore reports an unknown outcome.
 		return nil, node.NeverRefused(ctx, err)
 	}
+
+	// In a retry, the tasks that their queue had no room for are proposed again.
 	for _, part := range replayed {
 		if err := s.enqueueRemainder(ctx, part); err != nil {
 			return nil, node.NeverRefused(ctx, err)
@@ -139,6 +141,8 @@ func (s *taskService) tasksToEnqueue(
 	if err != nil {
 		return nil, err
 	}
+
+	// A handler can add tasks to a closed batch under its lease, so the command needs that lease.
 	level := func() uint32 { return featureLevel(s.node) }
 	if err := message.SetAddedBy(tasks, req.GetTasks(), level); err != nil {
 		return nil, err

@@ -72,7 +72,7 @@ func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
 	return setDependencies(out, t, nil)
 }
 
-// newTaskChecked is newTaskFields with CheckWords. Imports skip that check, because earlier
+// newTaskChecked calls CheckWords and then newTaskFields. Imports skip CheckWords, because earlier
 // versions accepted control characters.
 func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 	if err := CheckWords(t); err != nil {
@@ -193,7 +193,7 @@ func setTimes(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setRetryPolicy validates and converts how often and how soon a task is retried.
+// setRetryPolicy validates and converts how many times and how soon a task is retried.
 func setRetryPolicy(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.MaxAttempts, err = Attempts("max_attempts", t.GetMaxAttempts())
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 // the state machine selects the tasks when it applies the command. A task that no companion
 // leases stays pending, and is leased by the loop in dispatcher_loop.go.
 
-// These limits bound the work that Companions adds to an entry, for which every proposal waits.
-// Tasks beyond them are leased by later entries.
+// These limits bound the time that Companions takes, because it delays every proposal in the
+// entry. Tasks beyond them are leased by later entries.
 const (
 	// maxCompanions limits the Lease commands that are added to one entry.
 	maxCompanions = 32
@@ -57,7 +57,7 @@ func (d *dispatcher) Companions(commands []task.Command) []raftfsm.Companion {
 	var buf [maxArrivals]arrival
 	arrivals := buf[:0]
 	for _, c := range commands {
-		arrivals = d.addArrivals(arrivals, enqueuedBy(c))
+		arrivals = addArrivals(arrivals, enqueuedBy(c))
 	}
 
 	var out []raftfsm.Companion
@@ -79,7 +79,7 @@ func enqueuedBy(c task.Command) []task.NewTask {
 }
 
 // addArrivals counts the tasks that become pending immediately, and returns the updated list.
-func (d *dispatcher) addArrivals(list []arrival, tasks []task.NewTask) []arrival {
+func addArrivals(list []arrival, tasks []task.NewTask) []arrival {
 	index := -1 // the arrival of the previous task, which the next one usually shares
 	for i := range tasks {
 		t := &tasks[i]
@@ -90,7 +90,7 @@ func (d *dispatcher) addArrivals(list []arrival, tasks []task.NewTask) []arrival
 		}
 
 		if index < 0 || !list[index].includes(t) {
-			index, list = findArrival(list, t)
+			index, list = findOrAddArrival(list, t)
 		}
 		if index >= 0 {
 			list[index].count++
@@ -99,9 +99,9 @@ func (d *dispatcher) addArrivals(list []arrival, tasks []task.NewTask) []arrival
 	return list
 }
 
-// findArrival returns the index of t's arrival in list, appending it if necessary. The index is
-// -1 if it is missing and the list is full.
-func findArrival(list []arrival, t *task.NewTask) (int, []arrival) {
+// findOrAddArrival returns the index of t's arrival in list, appending it if necessary. The
+// index is -1 if it is missing and the list is full.
+func findOrAddArrival(list []arrival, t *task.NewTask) (int, []arrival) {
 	for i := range list {
 		if list[i].includes(t) {
 			return i, list

@@ -66,7 +66,7 @@ func (d *dispatcher) notifyHolders(effects *task.Effects) {
 			d.lost.add(revoked) // reported when the worker next lists its leases
 			continue
 		}
-		stream.revoked(revoked.ID, revoked.Token, revoked.Why.String())
+		stream.sendRevocation(revoked.ID, revoked.Token, revoked.Why.String())
 
 		// The worker now has room for another task.
 		stream.requester.held--
@@ -76,12 +76,12 @@ func (d *dispatcher) notifyHolders(effects *task.Effects) {
 
 	for _, request := range effects.Stopping {
 		if stream := d.streams[request.Session]; stream != nil {
-			stream.stop(request.Lease)
+			stream.sendStopRequest(request.Lease)
 		}
 	}
 	for _, request := range effects.Cancelling {
 		if stream := d.streams[request.Session]; stream != nil {
-			stream.cancel(request.Lease)
+			stream.sendCancelNotice(request.Lease)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func (s *Service) Exchange(
 	if err := checkExchange(req); err != nil {
 		return nil, err
 	}
-	session, err := s.poller(ctx, req.GetSessionId())
+	session, err := s.renewPollingSession(ctx, req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (s *Service) exchangeWithReplay(
 	if err != nil {
 		return nil, err
 	}
-	var granted []task.Leased // recorded for the next retry
+	var granted []task.Leased // set by exchange below, and recorded for the next retry
 	if claim != nil {
 		defer func() { s.replays.release(claim, granted, s.endedResponses) }()
 	}
@@ -137,7 +137,7 @@ func (s *Service) exchange(
 	wait time.Duration,
 ) (resp *pb.ExchangeResponse, tasks []task.Leased, err error) {
 	resp = &pb.ExchangeResponse{Drain: session.Draining}
-	outcomes := s.outcomes(session.ID, req.GetOutcomes(), func(token uint64, err error) {
+	outcomes := s.convertOutcomes(session.ID, req.GetOutcomes(), func(token uint64, err error) {
 		resp.Refused = append(resp.Refused, newRefusal(token, err))
 	})
 
@@ -207,7 +207,7 @@ func (s *Service) finishAndLease(
 		part := outcomes[:n:n]
 		outcomes = outcomes[n:]
 
-		var leasing *leaseRequester // only the last part leases
+		var leasing *leaseRequester // nil except for the last part
 		if len(outcomes) == 0 && requester.capacity > 0 {
 			leasing = requester
 			call.acceptEmpty()
@@ -235,8 +235,8 @@ type finishResult struct {
 
 // proposeFinish proposes outcomes as a Finish command, and returns the channel that receives its
 // result. Unless requester is nil, the same entry has a Lease command for it, whose tasks are
-// delivered before that result. Unlike a stream in dispatcher.finish, the requester leases only
-// this once.
+// delivered before that result. The requester is then retired, so it requests no more leases.
+// Streams use dispatcher.finish instead.
 func (d *dispatcher) proposeFinish(
 	outcomes []task.Outcome, requester *leaseRequester,
 ) <-chan finishResult {

@@ -31,7 +31,7 @@ func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseRes
 	if err := checkLease(req); err != nil {
 		return nil, err
 	}
-	session, err := s.poller(ctx, req.GetSessionId())
+	session, err := s.renewPollingSession(ctx, req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
@@ -109,9 +109,9 @@ func checkLease(req *pb.LeaseRequest) error {
 func (s *Service) await(
 	ctx context.Context, requester *leaseRequester, call *leaseCall, wait time.Duration,
 ) ([]task.Leased, error) {
-	// A request that does not wait is never added to the dispatcher, so it makes its one attempt
-	// here. A possible retry also starts here: it must get its recorded result even if no task is
-	// pending, when the dispatcher would propose nothing.
+	// A request that does not wait is never added to the dispatcher, so it asks for tasks
+	// once, here. So does a possible retry, which needs a command to get its recorded result: the
+	// dispatcher proposes none while no task is pending.
 	mayBeRetry := requester.requestID != ""
 	if wait == 0 || mayBeRetry {
 		s.dispatch.leaseOnce(requester)
@@ -192,8 +192,9 @@ func (s *Service) abandon(session uint64, call *leaseCall) {
 	s.dispatch.releaseUndelivered(session, granted.tasks, task.NotRevoked)
 }
 
-// trimToResponse returns the tasks that fit in one response, and releases those beyond
-// task.LeaseBytes. The state machine enforces that limit itself, except at older feature levels.
+// trimToResponse returns the tasks that fit in one response, and releases the rest. The task that
+// reaches task.LeaseBytes is the last one kept. The state machine enforces that limit itself,
+// except at older feature levels.
 func (s *Service) trimToResponse(session uint64, tasks []task.Leased) []task.Leased {
 	size := 0
 	for i := range tasks {

@@ -14,11 +14,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// outcomes converts the outcomes of a session, and calls refuse for each invalid one.
-func (s *Service) outcomes(session uint64, list []*pb.Outcome, refuse func(token uint64, err error)) []task.Outcome {
+// convertOutcomes converts the outcomes of a session, and calls refuse for each invalid one.
+func (s *Service) convertOutcomes(session uint64, list []*pb.Outcome, refuse func(token uint64, err error)) []task.Outcome {
 	outcomes := make([]task.Outcome, 0, len(list))
 	for _, o := range list {
-		converted, err := s.outcome(o)
+		converted, err := s.convertOutcome(o)
 		if err != nil {
 			refuse(o.GetToken(), err)
 			continue
@@ -29,8 +29,8 @@ func (s *Service) outcomes(session uint64, list []*pb.Outcome, refuse func(token
 	return outcomes
 }
 
-// outcome checks and converts an outcome. It shares the message's result.
-func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
+// convertOutcome checks and converts an outcome. It shares the message's result.
+func (s *Service) convertOutcome(o *pb.Outcome) (out task.Outcome, err error) {
 	if out.ID, err = message.TaskID("outcomes.task_id", o.GetTaskId()); err != nil {
 		return out, err
 	}

@@ -49,9 +49,10 @@ func (s *Service) RenewAs(ctx context.Context, id uint64) {
 	s.Renew(id)
 }
 
-// poller returns the session of a request that may lease tasks, and renews it. Only a heartbeat reveals a lease whose response was lost,
-// so a session without heartbeats could hold one for ever. poller therefore ends the old leases of such a session.
-func (s *Service) poller(ctx context.Context, id uint64) (task.Session, error) {
+// renewPollingSession returns the session of a request that may lease tasks, and renews it. Only a
+// heartbeat reveals a lease whose response was lost, so a session without heartbeats could hold
+// one forever. The old leases of such a session are therefore ended here.
+func (s *Service) renewPollingSession(ctx context.Context, id uint64) (task.Session, error) {
 	found, err := s.session(ctx, id)
 	if err == nil {
 		err = s.renew(id)

@@ -34,7 +34,7 @@ var errResumeWork = fault.Unavailable(fault.ReasonRestored,
 // finish proposes outcomes, in as many commands as their size requires, and does not wait for the
 // results. Invalid outcomes are refused immediately.
 func (w *workStream) finish(ctx context.Context, list []*pb.Outcome) error {
-	outcomes := w.svc.outcomes(w.session, list, w.refuse)
+	outcomes := w.svc.convertOutcomes(w.session, list, w.refuse)
 	for len(outcomes) > 0 {
 		n := nextFinish(outcomes)
 		if err := w.propose(ctx, outcomes[:n:n]); err != nil {

@@ -20,7 +20,7 @@ import (
 
 // This file serves one enqueue connection: a connection on which the Go SDK sends small Enqueue
 // requests, one at a time, without the cost of an HTTP/2 stream for each. Package enqueuewire
-// defines the frames. Server (server.go) has read Hello when it creates the conn.
+// defines the frames. Server (server.go) reads Hello before it creates the conn.
 //
 //	client sends     server sends                     method
 //	Hello            Accept                           open
@@ -58,9 +58,9 @@ type conn struct {
 	cfg     *Config
 
 	// Owned by the goroutine that calls serve.
-	in   *bufio.Reader
-	out  []byte         // always empty; frames are built in its capacity
-	call headerRecorder // receives the response header of the current request
+	in     *bufio.Reader
+	out    []byte         // always empty; frames are built in its capacity
+	header headerRecorder // receives the response header of the current request
 
 	mu       sync.Mutex // guards the fields below, and the connection's deadlines
 	extended time.Time  // when the deadline was last moved
@@ -112,7 +112,7 @@ func (c *conn) open(ctx context.Context) (context.Context, bool) {
 		md.Set("authorization", string(authorization))
 	}
 	ctx = metadata.NewIncomingContext(ctx, md)
-	ctx = grpc.NewContextWithServerTransportStream(ctx, &c.call)
+	ctx = grpc.NewContextWithServerTransportStream(ctx, &c.header)
 
 	if err := c.cfg.Authenticate(ctx); err != nil {
 		c.sendStatus(err)
@@ -135,7 +135,7 @@ func (c *conn) respond(ctx context.Context, size int) (outcomeKnown bool) {
 		return c.reject(ctx, body, err)
 	}
 
-	c.call.leader = ""
+	c.header.leader = ""
 	resp, err := c.cfg.Enqueue(ctx, req)
 	memory.Release() // before the write, so that a slow reader cannot hold the memory
 	if err != nil {
@@ -164,8 +164,8 @@ func (c *conn) reject(ctx context.Context, body *io.LimitedReader, cause error) 
 // reports whether it succeeded.
 func (c *conn) sendResponse(resp *pb.EnqueueResponse) bool {
 	frames := c.out
-	if c.call.leader != "" {
-		frames = enqueuewire.AppendText(frames, enqueuewire.Leader, c.call.leader)
+	if c.header.leader != "" {
+		frames = enqueuewire.AppendText(frames, enqueuewire.Leader, c.header.leader)
 	}
 	frames, err := enqueuewire.AppendMessage(frames, enqueuewire.Response, resp)
 	if err != nil {

@@ -58,8 +58,9 @@ func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m 
 	return bodyError(r, err)
 }
 
-// dropEmptyObject marks the body {} as JSON. curl labels it as a form by default, and a POST of a form can stand in for a GET.
-func dropEmptyObject(r *http.Request) {
+// labelEmptyObjectAsJSON marks the body {} as JSON. curl labels it as a form by default, and a
+// POST of a form can stand in for a GET.
+func labelEmptyObjectAsJSON(r *http.Request) {
 	if r.ContentLength < 2 || r.ContentLength > 8 {
 		return
 	}

@@ -47,7 +47,7 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	}
 
 	// curl labels the body {} as a form. Relabel it as JSON, because forms are routed differently.
-	dropEmptyObject(r)
+	labelEmptyObjectAsJSON(r)
 	route, parameter := findRoute(w, r)
 	if route == nil {
 		return // findRoute has written the error

@@ -39,7 +39,7 @@ func (p *Permit) Batch(v *raftfsm.View, id task.ID) error {
 	if p == nil {
 		return nil
 	}
-	return p.decide(p.batchIDs([]task.ID{id})(v))
+	return p.decide(p.batchesCheck([]task.ID{id})(v))
 }
 
 // wholeBatch authorizes the method on a batch and on its unfinished tasks. A caller with access to several teams may have added tasks

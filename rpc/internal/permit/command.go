@@ -16,8 +16,8 @@ import (
 // Authorization therefore has two steps:
 //
 //  1. collect checks the queues that a command names, and gathers its other resources in a
-//     references value. Methods such as scheduleName and sessionID check nothing yet: they
-//     return a function for the second step.
+//     references value. Methods whose names end in Check, such as scheduleCheck, return a
+//     function for the second step.
 //  2. authorize (references.go) looks up the queues of those resources in the replicated state,
 //     and checks them.
 //
@@ -61,13 +61,13 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 		return p.collectNewTasks(refs, c.Tasks)
 	case *task.Replace:
 		refs.tasks = append(refs.tasks, c.ID)
-		return p.newTask(refs, &c.Task)
+		return p.collectNewTask(refs, &c.Task)
 	case *task.Correct:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.correctionTarget(c)) // the queues that the corrected task will reach
+		refs.add(p.correctionCheck(c)) // the queues that the corrected task will reach
 	case *task.Move:
 		refs.tasks = append(refs.tasks, c.IDs...)
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.Cancel:
 		refs.tasks = append(refs.tasks, c.IDs...)
 	case *task.Retry:
@@ -87,75 +87,75 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 
 	// Workflows, batches and bulk operations.
 	case *task.CancelWorkflow:
-		refs.add(p.workflowID(c.ID))
+		refs.add(p.workflowCheck(c.ID))
 	case *task.CreateBatch:
 		return p.collectCallbacks(refs, c.Callbacks[:])
 	case *task.CloseBatch:
 		refs.batches = append(refs.batches, c.ID)
 	case *task.CancelBatch:
-		refs.cancelled = append(refs.cancelled, c.ID) // the batch and its unfinished tasks
+		refs.wholeBatches = append(refs.wholeBatches, c.ID) // the batch and its unfinished tasks
 	case *task.StartOperation:
-		return p.queue(p.Method, c.Plan.Queue)
+		return p.checkQueue(p.Method, c.Plan.Queue)
 	case *task.AbortOperation:
-		refs.add(p.operationID(c.ID))
+		refs.add(p.operationCheck(c.ID))
 
 	// Queues.
 	case *task.SetQueue:
 		return p.checkQueueSettings(c)
 	case *task.SetQueueMode:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.HoldTasks:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.LiftHold:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.SetKeyLimits:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.PurgeQueue:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 	case *task.DeleteQueue:
-		return p.queue(p.Method, c.Queue)
+		return p.checkQueue(p.Method, c.Queue)
 
 	// Schedules.
 	case *task.PutSchedule:
 		return p.collectSchedule(refs, c)
 	case *task.DeleteSchedule:
-		refs.add(p.scheduleName(c.Name))
+		refs.add(p.scheduleCheck(c.Name))
 	case *task.SetSchedulePaused:
-		refs.add(p.scheduleName(c.Name))
+		refs.add(p.scheduleCheck(c.Name))
 	case *task.AcknowledgeSchedule:
-		refs.add(p.scheduleName(c.Name))
+		refs.add(p.scheduleCheck(c.Name))
 	case *task.TriggerSchedule:
-		refs.add(p.scheduleName(c.Name))
+		refs.add(p.scheduleCheck(c.Name))
 	case *task.BackfillSchedule:
-		refs.add(p.scheduleName(c.Name))
+		refs.add(p.scheduleCheck(c.Name))
 
 	// Workers.
 	case *task.OpenSession:
 		for _, q := range c.Queues {
-			if err := p.queue(p.Method, q.Queue); err != nil {
+			if err := p.checkQueue(p.Method, q.Queue); err != nil {
 				return err
 			}
 		}
 	case *task.CloseSession:
-		refs.add(p.sessionID(c.Session))
+		refs.add(p.sessionCheck(c.Session))
 	case *task.DrainSession:
-		refs.add(p.sessionID(c.Session))
+		refs.add(p.sessionCheck(c.Session))
 	case *task.Finish:
 		for i := range c.Outcomes {
-			refs.add(p.leasedTask(c.Outcomes[i].ID))
+			refs.add(p.leaseCheck(c.Outcomes[i].ID))
 		}
 
 	// Durable steps.
 	case *task.WriteJournal:
 		return p.collectJournalWrites(refs, c)
 	case *task.Signal:
-		return p.signal(refs, c)
+		return p.collectSignal(refs, c)
 	case *task.Rewind:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.repetition(c)) // the queues in which the task and its children run
+		refs.add(p.rewindCheck(c)) // the queues in which the task and its children run
 	case *task.CompleteStep:
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.input(c.ID)) // the queue in which a handler receives the step's result
+		refs.add(p.inputCheck(c.ID)) // the queue in which a handler receives the step's result
 
 	default:
 		return p.deny(p.Method, "all queues")
@@ -166,24 +166,24 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 // checkQueueSettings checks a queue and its dead-letter queue. The caller must be allowed to
 // enqueue to the latter, because the setting sends failed tasks there.
 func (p *Permit) checkQueueSettings(c *task.SetQueue) error {
-	if err := p.queue(p.Method, c.Queue); err != nil {
+	if err := p.checkQueue(p.Method, c.Queue); err != nil {
 		return err
 	}
 	if c.Settings.DeadLetterQueue == "" {
 		return nil
 	}
-	return p.queue(p.Produce, c.Settings.DeadLetterQueue)
+	return p.checkQueue(p.Produce, c.Settings.DeadLetterQueue)
 }
 
 // collectSchedule checks the queues of a new schedule. It also adds the name to refs, because the
 // command replaces any schedule with that name, which may use other queues.
 func (p *Permit) collectSchedule(refs *references, c *task.PutSchedule) error {
-	refs.add(p.scheduleName(c.Name))
+	refs.add(p.scheduleCheck(c.Name))
 
 	schedule := &task.Schedule{Template: c.Template, Group: c.Group}
 	queues := append(schedule.Queues(), schedule.FailureQueues()...)
 	for _, queue := range queues {
-		if err := p.queue(p.Method, queue); err != nil {
+		if err := p.checkQueue(p.Method, queue); err != nil {
 			return err
 		}
 	}
@@ -199,44 +199,44 @@ func (p *Permit) collectJournalWrites(refs *references, c *task.WriteJournal) er
 		if write.Child == nil {
 			continue
 		}
-		if err := p.newTask(refs, write.Child); err != nil {
+		if err := p.collectNewTask(refs, write.Child); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// collectNewTasks calls newTask for each task of an enqueue. A debounced task replaces the payload
+// collectNewTasks calls collectNewTask for each task. A debounced task replaces the payload
 // of the existing task with its unique key, so a check of that task is added to refs.
 func (p *Permit) collectNewTasks(refs *references, tasks []task.NewTask) error {
 	for i := range tasks {
-		if err := p.newTask(refs, &tasks[i]); err != nil {
+		if err := p.collectNewTask(refs, &tasks[i]); err != nil {
 			return err
 		}
 		if tasks[i].UniqueMode == task.UniqueDebounce {
-			refs.add(p.debounce(&tasks[i]))
+			refs.add(p.debounceCheck(&tasks[i]))
 		}
 	}
 	return nil
 }
 
-// collectCallbacks calls newTask for the callbacks of a batch, which are the tasks that it enqueues
-// to report its outcome. Callbacks that are not set are nil.
+// collectCallbacks calls collectNewTask for the callbacks of a batch, which are the tasks that it
+// enqueues to report its outcome. Callbacks that are not set are nil.
 func (p *Permit) collectCallbacks(refs *references, callbacks []*task.NewTask) error {
 	for _, t := range callbacks {
 		if t == nil {
 			continue
 		}
-		if err := p.newTask(refs, t); err != nil {
+		if err := p.collectNewTask(refs, t); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// newTask checks the queues of a new task, and adds the existing tasks and the batch that it
+// collectNewTask checks the queues of a new task, and adds the existing tasks and the batch that it
 // names to refs.
-func (p *Permit) newTask(refs *references, t *task.NewTask) error {
+func (p *Permit) collectNewTask(refs *references, t *task.NewTask) error {
 	if t.IsRefused() {
 		// A quota refused the task when the command was first proposed. Only a placeholder is
 		// left, which enqueues nothing.
@@ -256,27 +256,28 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
 
-	// The enqueuer role allows only tasks that involve no others. If only an option needs another
-	// role, the error names it. A caller who may not enqueue here at all gets the denial from queuesOf instead.
+	// The enqueuer role allows only tasks that involve no others. If the caller could enqueue
+	// the task without one of its options, name that option in the error. A caller who may not
+	// enqueue to the queue at all is denied by checkTaskQueues.
 	option := linkingOption(t)
 	if option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
 		return fault.New(codes.PermissionDenied, "denied",
 			"%s may not use %s in queue %q: that involves other tasks, and requires the producer role",
 			p.Caller, option, t.Queue)
 	}
-	return p.queuesOf(t)
+	return p.checkTaskQueues(t)
 }
 
-// queuesOf checks that the caller may enqueue to a task's queue, and to the queue of the task that
-// is enqueued if it fails.
-func (p *Permit) queuesOf(t *task.NewTask) error {
-	if err := p.queue(p.Produce, t.Queue); err != nil {
+// checkTaskQueues checks that the caller may enqueue to a task's queue, and to the queue of the
+// task that is enqueued if it fails.
+func (p *Permit) checkTaskQueues(t *task.NewTask) error {
+	if err := p.checkQueue(p.Produce, t.Queue); err != nil {
 		return err
 	}
 	if t.OnFailure.Queue == "" {
 		return nil
 	}
-	return p.queue(p.Produce, t.OnFailure.Queue)
+	return p.checkQueue(p.Produce, t.OnFailure.Queue)
 }
 
 // linkingOption names an option by which a new task changes or depends on other tasks, or

@@ -28,8 +28,8 @@ func (p *Permit) handlerQueue(v *raftfsm.View, id task.ID) error {
 	return nil
 }
 
-// debounce checks the task whose payload a new task replaces. That task keeps its own failure handler.
-func (p *Permit) debounce(t *task.NewTask) check {
+// debounceCheck checks the task whose payload a new task replaces. That task keeps its own failure handler.
+func (p *Permit) debounceCheck(t *task.NewTask) check {
 	return func(v *raftfsm.View) error { return p.handlerQueue(v, v.DebouncedBy(t)) }
 }
 
@@ -46,8 +46,8 @@ func (p *Permit) ScopeTemplates(level uint32, templates []*task.NewTask) {
 	}
 }
 
-// correctionTarget checks the queues that a corrected task and its new payload will reach.
-func (p *Permit) correctionTarget(c *task.Correct) check {
+// correctionCheck checks the queues that a corrected task and its new payload will reach.
+func (p *Permit) correctionCheck(c *task.Correct) check {
 	return func(v *raftfsm.View) error {
 		if c.SetPayload {
 			if err := p.handlerQueue(v, c.ID); err != nil {
@@ -55,14 +55,14 @@ func (p *Permit) correctionTarget(c *task.Correct) check {
 			}
 		}
 		if c.Queue != "" && c.Queue != v.LiveQueue(c.ID) {
-			return p.queue(p.Produce, c.Queue)
+			return p.checkQueue(p.Produce, c.Queue)
 		}
 		return p.runsIn(v, c.ID)
 	}
 }
 
-// input checks a task whose handler receives a value from the caller.
-func (p *Permit) input(id task.ID) check {
+// inputCheck checks a task whose handler receives a value from the caller.
+func (p *Permit) inputCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		if err := p.runsIn(v, id); err != nil {
 			return err
@@ -74,11 +74,11 @@ func (p *Permit) input(id task.ID) check {
 	}
 }
 
-// signal collects the references of a signal or message.
-func (p *Permit) signal(refs *references, c *task.Signal) error {
+// collectSignal collects the references of a signal or message.
+func (p *Permit) collectSignal(refs *references, c *task.Signal) error {
 	if c.ID != 0 {
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(p.input(c.ID))
+		refs.add(p.inputCheck(c.ID))
 		return nil
 	}
 	refs.add(func(v *raftfsm.View) error {
@@ -87,14 +87,14 @@ func (p *Permit) signal(refs *references, c *task.Signal) error {
 		}
 		return nil
 	})
-	if err := p.queue(p.Method, c.Queue); err != nil || c.Start == nil {
+	if err := p.checkQueue(p.Method, c.Queue); err != nil || c.Start == nil {
 		return err
 	}
-	return p.newTask(refs, c.Start)
+	return p.collectNewTask(refs, c.Start)
 }
 
-// repetition checks a task that is rewound, and the live children that the rewind cancels or retries.
-func (p *Permit) repetition(c *task.Rewind) check {
+// rewindCheck checks a task that is rewound, and the live children that the rewind cancels or retries.
+func (p *Permit) rewindCheck(c *task.Rewind) check {
 	return func(v *raftfsm.View) error {
 		entries := v.RepeatedBy(c)
 		for i := range entries {

@@ -60,11 +60,11 @@ func (p *Permit) journalWrite(v *raftfsm.View, w *task.JournalWrite) error {
 	case !p.Produce.covers(w.Child.Queue):
 		return p.Produce.Denial(p.Caller, "spawn a child in "+strconv.Quote(w.Child.Queue))
 	case w.Child.Batch != 0:
-		if err := p.batchIDs([]task.ID{w.Child.Batch})(v); err != nil {
+		if err := p.batchesCheck([]task.ID{w.Child.Batch})(v); err != nil {
 			return err
 		}
 	}
-	return p.queuesOf(w.Child)
+	return p.checkTaskQueues(w.Child)
 }
 
 // RedactJournal removes the values and error texts from a journal, which may be nil.

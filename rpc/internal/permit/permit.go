@@ -117,8 +117,8 @@ func (p *Permit) denyResource(r Right, kind string, name any) error {
 		kind, name, p.Caller, r.missing("on its queues"))
 }
 
-// queue checks a queue or pattern. The empty name means all queues.
-func (p *Permit) queue(r Right, name string) error {
+// checkQueue checks a queue or pattern. The empty name means all queues.
+func (p *Permit) checkQueue(r Right, name string) error {
 	switch {
 	case name == "" && !r.covers(AllQueues):
 		return p.deny(r, "all queues (the request names no queue)")

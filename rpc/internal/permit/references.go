@@ -17,7 +17,7 @@ type references struct {
 	batches []task.ID
 	other   []check
 
-	cancelled []task.ID // batches, including their unfinished tasks
+	wholeBatches []task.ID // batches, including their unfinished tasks
 }
 
 // accepts reports whether the right allows a reference to a resource ID. An unassigned ID is denied, because it could be assigned to
@@ -35,7 +35,7 @@ func (r *references) add(c check) { r.other = append(r.other, c) }
 
 // authorize resolves all references that earlier steps of the request have not.
 func (p *Permit) authorize(ctx context.Context, r *references) error {
-	for _, id := range r.cancelled {
+	for _, id := range r.wholeBatches {
 		if err := p.wholeBatch(ctx, id); err != nil {
 			return err
 		}
@@ -45,9 +45,9 @@ func (p *Permit) authorize(ctx context.Context, r *references) error {
 		return nil
 	}
 	checks := append([]check{
-		p.taskIDs(p.Method, tasks),
-		p.taskIDs(p.Read, parents), // a child receives its parents' results
-		p.batchIDs(batches),
+		p.tasksCheck(p.Method, tasks),
+		p.tasksCheck(p.Read, parents), // a child receives its parents' results
+		p.batchesCheck(batches),
 	}, r.other...)
 	err := p.resolve(ctx, func(v *raftfsm.View) error {
 		for _, c := range checks {
@@ -76,7 +76,7 @@ func distinct(ids []task.ID, except map[task.ID]bool) []task.ID {
 	return slices.Compact(ids)
 }
 
-func (p *Permit) taskIDs(r Right, ids []task.ID) check {
+func (p *Permit) tasksCheck(r Right, ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {
 			queue, err := queueOf(v, id)
@@ -91,7 +91,7 @@ func (p *Permit) taskIDs(r Right, ids []task.ID) check {
 	}
 }
 
-func (p *Permit) batchIDs(ids []task.ID) check {
+func (p *Permit) batchesCheck(ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {
 			if b, ok := v.Batch(id); !p.Method.accepts(v, id, ok, p.reachesBatch(v, &b)) {
@@ -102,7 +102,7 @@ func (p *Permit) batchIDs(ids []task.ID) check {
 	}
 }
 
-func (p *Permit) workflowID(id task.ID) check {
+func (p *Permit) workflowCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		w, ok := v.Workflow(id)
 		if covered, err := p.reachesWorkflow(v, &w); err != nil || p.Method.accepts(v, id, ok, covered) {
@@ -112,7 +112,7 @@ func (p *Permit) workflowID(id task.ID) check {
 	}
 }
 
-func (p *Permit) operationID(id task.ID) check {
+func (p *Permit) operationCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		if op, ok := v.Operation(id); !p.Method.accepts(v, id, ok, p.CoversOperation(&op)) {
 			return p.denyResource(p.Method, "operation", id)
@@ -121,9 +121,9 @@ func (p *Permit) operationID(id task.ID) check {
 	}
 }
 
-// scheduleName accepts an unused name. The schedule service serializes the writes to a name, so that it is still unused when the
+// scheduleCheck accepts an unused name. The schedule service serializes the writes to a name, so that it is still unused when the
 // command is applied.
-func (p *Permit) scheduleName(name string) check {
+func (p *Permit) scheduleCheck(name string) check {
 	return func(v *raftfsm.View) error {
 		if s, ok := v.Schedule(name); ok && !p.Covers(s.Queues()...) {
 			return p.denyResource(p.Method, "schedule", strconv.Quote(name))
@@ -132,7 +132,7 @@ func (p *Permit) scheduleName(name string) check {
 	}
 }
 
-func (p *Permit) sessionID(id uint64) check {
+func (p *Permit) sessionCheck(id uint64) check {
 	return func(v *raftfsm.View) error {
 		if s, ok := v.Session(id); ok && !p.CoversSession(&s) || !ok && !v.SessionAssigned(id) {
 			return p.denyResource(p.Method, "worker session", id)
@@ -141,8 +141,8 @@ func (p *Permit) sessionID(id uint64) check {
 	}
 }
 
-// leasedTask rejects a missing task with the worker protocol's own error, because workers stop when they are denied.
-func (p *Permit) leasedTask(id task.ID) check {
+// leaseCheck rejects a missing task with the worker protocol's own error, because workers stop when they are denied.
+func (p *Permit) leaseCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		if queue := v.LiveQueue(id); queue != "" && p.Method.covers(queue) { // without copying the payload
 			return nil

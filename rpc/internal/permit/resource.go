@@ -16,7 +16,7 @@ func (p *Permit) Queue(names ...string) error {
 		return nil
 	}
 	for _, name := range names {
-		if err := p.queue(p.Method, name); err != nil {
+		if err := p.checkQueue(p.Method, name); err != nil {
 			return p.decide(err)
 		}
 	}
@@ -73,7 +73,7 @@ func (p *Permit) Task(v *raftfsm.View, id task.ID) error {
 	if p == nil {
 		return nil
 	}
-	return p.decide(p.taskIDs(p.Method, []task.ID{id})(v))
+	return p.decide(p.tasksCheck(p.Method, []task.ID{id})(v))
 }
 
 // Tasks authorizes the method on tasks that the handler does not read itself.
@@ -94,7 +94,7 @@ func (p *Permit) Schedule(v *raftfsm.View, name string) error {
 	if p == nil {
 		return nil
 	}
-	return p.decide(p.scheduleName(name)(v))
+	return p.decide(p.scheduleCheck(name)(v))
 }
 
 // Operation authorizes the method on a bulk operation.
@@ -102,7 +102,7 @@ func (p *Permit) Operation(v *raftfsm.View, id task.ID) error {
 	if p == nil {
 		return nil
 	}
-	return p.decide(p.operationID(id)(v))
+	return p.decide(p.operationCheck(id)(v))
 }
 
 // CoversOperation reports whether the method is allowed on a bulk operation.
@@ -144,7 +144,7 @@ func (p *Permit) Workflow(v *raftfsm.View, id task.ID) error {
 	if p == nil {
 		return nil
 	}
-	return p.decide(p.workflowID(id)(v))
+	return p.decide(p.workflowCheck(id)(v))
 }
 
 // CoversWorkflow reports whether a workflow is listed for the caller. It uses the recorded queues if there are any, because reading the
