@@ -119,7 +119,7 @@ func (b Batches) Create(ctx context.Context, n NewBatch) (*BatchInfo, error) {
 		return nil, err
 	}
 	resp, err := b.service.CreateBatch(ctx, req)
-	return one[BatchInfo](resp.GetBatch(), inOptions(err))
+	return one[BatchInfo](resp.GetBatch(), withOptionNames(err))
 }
 
 // Get returns a batch. It returns ErrNotFound if the batch does not exist, or has finished and is no longer kept (24 h at most).

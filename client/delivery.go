@@ -51,11 +51,11 @@ func (p *producer) deliver(b *batch, id string, from, to int) {
 
 	middle, ok := b.splitPoint(from, to, err)
 	if !ok {
-		fill(receipts, inOptions(err)) // the message names Go options instead of API fields
+		failAll(receipts, withOptionNames(err))
 		return
 	}
 
-	// Each half needs its own ID. The IDs are not random, so that a repeated call uses the same.
+	// Each half needs its own ID. Deriving it lets a repeated call produce the same IDs.
 	p.deliver(b, derivedID(id, "<"), from, middle)
 	p.deliver(b, derivedID(id, ">"), middle, to)
 }
@@ -70,7 +70,7 @@ func (b *batch) splitPoint(from, to int, err error) (middle int, ok bool) {
 	case errors.Is(err, ErrInvalid):
 		// The request is too large for a proxy, or contains a malformed task.
 		return (from + to) / 2, to-from > 1
-	case b.tried && fromError(err).Reason == reasonDenied:
+	case b.maybeSent && fromError(err).Reason == reasonDenied:
 		// The enqueue request was denied, rather than the opening of a session, so the cause
 		// may be a single task. That must fail the task's whole call, but no other call.
 		return b.middleCall(from, to)
@@ -78,8 +78,8 @@ func (b *batch) splitPoint(from, to int, err error) (middle int, ok bool) {
 	return 0, false
 }
 
-// fill sets the same error in all receipts.
-func fill(receipts []Receipt, err error) {
+// failAll sets the same error in all receipts.
+func failAll(receipts []Receipt, err error) {
 	for i := range receipts {
 		receipts[i].Err = err
 	}
@@ -88,13 +88,13 @@ func fill(receipts []Receipt, err error) {
 // receiptOf converts the server's result for one task.
 func receiptOf(r *rowlockv1.EnqueueResult) Receipt {
 	if err := fromPart(r.GetError(), r.GetTaskId()); err != nil {
-		return Receipt{Err: inOptions(err)}
+		return Receipt{Err: withOptionNames(err)}
 	}
 	return Receipt{ID: r.GetTaskId(), Existing: r.GetExisting()}
 }
 
 // deliverWhole sends tasks in one request, with retries. It returns a result for each task
-// whose caller still waits.
+// that was not withdrawn.
 func (p *producer) deliverWhole(
 	b *batch, id string, tasks []encoded,
 ) ([]*rowlockv1.EnqueueResult, error) {
@@ -122,7 +122,7 @@ func (p *producer) deliverWhole(
 			return results, nil
 		}
 
-		again, err := d.shouldRetry(failure)
+		again, err := d.awaitRetry(failure)
 		if !again {
 			return nil, err
 		}
@@ -131,8 +131,8 @@ func (p *producer) deliverWhole(
 
 // delivery is one request and its retries. It belongs to one sender goroutine.
 //
-// Invariant: once the request may have been applied (outcome.tried), its tasks, session and
-// sequence do not change, so the servers recognize every retry.
+// Invariant: once the request may have been applied (outcome.maybeApplied), its tasks, session
+// and sequence do not change, so the servers recognize every retry.
 type delivery struct {
 	producer *producer
 	batch    *batch
@@ -148,14 +148,14 @@ type delivery struct {
 	sessionsLost int            // the number of sessions that the servers have forgotten
 }
 
-// maxSessionsLost is how often one request opens a new session after the servers have forgotten
-// the previous one. These retries have no backoff, so they need a bound of their own.
+// maxSessionsLost limits how many times one request opens a new session after the servers have
+// forgotten the previous one. These retries have no backoff, so they need a bound of their own.
 const maxSessionsLost = 5
 
 // attempt sends the request once. The first attempt assigns its sequence, which retries keep.
 func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	begin := time.Now()
-	timeout, failure := d.producer.limit(d.batch, begin)
+	timeout, failure := d.producer.attemptTimeout(d.batch, begin)
 	if failure != nil {
 		return nil, failure // Config.RetryFor ran out while the batch was queued
 	}
@@ -265,7 +265,7 @@ func (d *delivery) assignSequence(s *session) {
 // freezeTasks fills the request with the tasks whose callers are still waiting. Those tasks can
 // then no longer be withdrawn. It returns false if there are none.
 func (d *delivery) freezeTasks() bool {
-	if d.outcome.tried { // a retry must be identical
+	if d.outcome.maybeApplied { // a retry must be identical
 		return true
 	}
 
@@ -276,9 +276,9 @@ func (d *delivery) freezeTasks() bool {
 	}
 	d.producer.mu.Unlock()
 
-	// The tasks are already encoded. put decodes them only if a gRPC interceptor may read them.
+	// The tasks are already encoded. setTasks decodes them only if an interceptor may read them.
 	mayBeIntercepted := len(d.producer.config.DialOptions) > 0
-	d.size = put(d.request, d.sent, mayBeIntercepted)
+	d.size = setTasks(d.request, d.sent, mayBeIntercepted)
 	return len(d.sent) > 0
 }
 
@@ -292,7 +292,7 @@ func (d *delivery) recordAttempt(begin time.Time, maybeSent bool, failure *Error
 
 	// An outage is a run of retryable failures. Any other result ends it.
 	if producer.outage == nil {
-		producer.since = begin
+		producer.outageStart = begin
 		producer.failed = 0
 	}
 	producer.failed++
@@ -303,20 +303,20 @@ func (d *delivery) recordAttempt(begin time.Time, maybeSent bool, failure *Error
 	}
 
 	if maybeSent {
-		d.batch.tried = true
+		d.batch.maybeSent = true
 	}
-	d.batch.inFlight = d.batch.tried
+	d.batch.inFlight = d.batch.maybeSent
 }
 
-// shouldRetry decides whether to retry after an error, and waits for the backoff. If it does
-// not retry, it returns the error for the callers.
-func (d *delivery) shouldRetry(failure *Error) (again bool, err error) {
+// awaitRetry decides whether to retry after an error, and waits for the backoff. If the
+// request must not be retried, it returns the error for the callers.
+func (d *delivery) awaitRetry(failure *Error) (again bool, err error) {
 	// The servers may no longer know the session, for example after the restore of a backup.
 	endedByRestore := failure.Reason == reasonRestored && d.session != nil
 	if failure.Reason == reasonUnknownProducer || endedByRestore {
 		d.producer.sessions.forget(d.session)
 		canReopen := d.session != nil && d.sessionsLost < maxSessionsLost
-		if d.outcome.tried || !canReopen {
+		if d.outcome.maybeApplied || !canReopen {
 			return false, unknown(failure)
 		}
 		// The request was never applied, so it can be retried under a new session.

@@ -92,7 +92,7 @@ func encode(buf []byte, size int, t *rowlockv1.NewTask) ([]byte, encoded, error)
 	buf = protowire.AppendVarint(protowire.AppendTag(buf, tasksField, protowire.BytesType), uint64(n))
 	buf, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(buf, t)
 	if err != nil {
-		return nil, nil, inOptions(cmp.Or(checkText(t), refuse("%v", err)))
+		return nil, nil, withOptionNames(cmp.Or(checkText(t), refuse("%v", err)))
 	}
 	return buf, buf[begin:len(buf):len(buf)], nil
 }
@@ -106,9 +106,10 @@ func refuse(format string, args ...any) error {
 	return &Error{Code: codes.InvalidArgument, Reason: "invalid", Message: fmt.Sprintf(format, args...)}
 }
 
-// put sets the tasks of a request and returns their size. Normally they are attached as unknown fields, which avoids encoding them again.
-// If shown is true, they are decoded into r.Tasks, so that the program's interceptors can see them.
-func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
+// setTasks sets the tasks of a request and returns their size. Normally they are attached as
+// unknown fields, which avoids encoding them again. If shown is true, they are decoded into
+// r.Tasks, so that the program's interceptors can see them.
+func setTasks(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 	var all []byte
 	if len(tasks) == 1 {
 		all = tasks[0]

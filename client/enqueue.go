@@ -126,7 +126,7 @@ func (p *producer) addSingle(t encoded) (place, error) {
 		return place{}, ErrClosed
 	}
 	p.start()
-	return p.addOne(t, true /* startsCall */), nil
+	return p.addToOpenBatch(t, true /* startsCall */), nil
 }
 
 // await waits for a task's receipt. If ctx is done first, it tries to withdraw the task from its
@@ -147,7 +147,7 @@ func (p *producer) await(ctx context.Context, at place) Receipt {
 	case <-ctx.Done():
 	}
 
-	outage, withdrawn := p.abandon(at)
+	outage, withdrawn := p.withdraw(at)
 	if withdrawn {
 		if outage != nil {
 			// Requests are failing, which explains why the task was still waiting.

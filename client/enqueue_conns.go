@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 )
 
-// An enqueue connection is a second connection to a server, beside that of gRPC. It carries one
+// An enqueue connection is a second connection to a server, separate from gRPC. It carries one
 // small enqueue request at a time in a simple framing (package enqueuewire), which costs both sides
 // much less than gRPC. docs/adr/0022-small-requests.md has the measurements.
 //

@@ -149,9 +149,9 @@ func derivedID(id, part string) string {
 
 // outcomeTracker tracks whether any attempt of a call may have been applied.
 type outcomeTracker struct {
-	reads bool // the call changes nothing
-	named bool // the call has a request ID or sequence number, so it is applied at most once
-	tried bool // an attempt may have been applied
+	reads        bool // the call changes nothing
+	named        bool // the call has a request ID or sequence number, so it is applied at most once
+	maybeApplied bool // an attempt may have been applied
 	// triedAt is the endpoint of all attempts that may have been applied, or nil if they went to several.
 	triedAt *endpoint
 }
@@ -162,23 +162,23 @@ func (f *outcomeTracker) record(ep *endpoint, sent bool, e *Error) {
 	case f.reads || e == nil:
 	case e.proxy:
 		if e.Reason == reasonTooLarge && f.triedAt == ep {
-			f.tried = false // the earlier attempts were just as large
+			f.maybeApplied = false // the earlier attempts were just as large
 		}
 	case f.named && e.isFinal():
-		f.tried = false // the server would have replayed an earlier attempt's response
+		f.maybeApplied = false // the server would have replayed an earlier attempt's response
 	case sent && !e.refused():
-		if !f.tried {
+		if !f.maybeApplied {
 			f.triedAt = ep
 		} else if f.triedAt != ep {
 			f.triedAt = nil
 		}
-		f.tried = true
+		f.maybeApplied = true
 	}
 }
 
 // wrap returns the caller's error for a call that ends with err. It adds ErrUnknownOutcome if an attempt may have been applied.
 func (f *outcomeTracker) wrap(err error) error {
-	if f.tried {
+	if f.maybeApplied {
 		return unknown(err)
 	}
 	return err

@@ -67,9 +67,9 @@ func regularName(path string) (name string) {
 	return name
 }
 
-// inOptions replaces API field names with Go names in an InvalidArgument error. A name that is also an ordinary word is replaced only at
-// the start of the message. Quoted text is the caller's input, and is left unchanged.
-func inOptions(err error) error {
+// withOptionNames replaces API field names with Go names in an InvalidArgument error. A name that is also an ordinary word
+// is replaced only at the start of the message. Quoted text is the caller's input, and is left unchanged.
+func withOptionNames(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || error(e) != err || e.Code != codes.InvalidArgument { //nolint:errorlint // a wrapped error is returned unchanged
 		return err

@@ -43,11 +43,11 @@ func TestErrorsUseGoOptionNames(t *testing.T) {
 		"queue.json and added_by.task_id":                          "queue.json and added_by.task_id",
 		"the task would wait in a queue that has a priority limit": "the task would wait in a queue that has a priority limit",
 	} {
-		if got := inOptions(refuse("%s", text)); got.Error() != want || !errors.Is(got, ErrInvalid) {
+		if got := withOptionNames(refuse("%s", text)); got.Error() != want || !errors.Is(got, ErrInvalid) {
 			t.Errorf("%s: %v", text, got)
 		}
 	}
-	if err := error(&Error{Code: codes.NotFound, Message: "queue"}); inOptions(err).Error() != "queue" || !strings.Contains(inOptions(unknown(err)).Error(), "unknown") {
+	if err := error(&Error{Code: codes.NotFound, Message: "queue"}); withOptionNames(err).Error() != "queue" || !strings.Contains(withOptionNames(unknown(err)).Error(), "unknown") {
 		t.Error("another error was changed")
 	}
 }

@@ -363,7 +363,7 @@ func (p *pool) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 		return nil, p.final(ctx, e)
 	}
 	p.reach.found()
-	f := outcomeTracker{reads: reads(method) || desc.ServerStreams, tried: !reads(method) && !desc.ServerStreams}
+	f := outcomeTracker{reads: reads(method) || desc.ServerStreams, maybeApplied: !reads(method) && !desc.ServerStreams}
 	return &stream{ClientStream: s, pool: p, endpoint: ep, wait: w, caller: ctx, outcome: f, longLived: method == rowlockv1.WorkerService_Work_FullMethodName}, nil
 }
 

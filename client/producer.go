@@ -26,17 +26,17 @@ type producer struct {
 	cancel   context.CancelFunc
 	senders  sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below, and the batches
-	queue   []*batch   // oldest first; the last may still grow
-	work    sync.Cond  // signals a ready batch, or closed
-	idle    int        // waiting senders
-	sending int        // senders with a request in flight
-	slow    int        // consecutive requests that took slowRequest or longer
-	outage  *Error     // the current retryable error, or nil
-	since   time.Time  // when the first request of the current outage was sent
-	failed  int        // consecutive failures
-	started bool
-	closed  bool
+	mu          sync.Mutex // guards the fields below, and the batches
+	queue       []*batch   // oldest first; the last may still grow
+	work        sync.Cond  // signals a ready batch, or closed
+	idle        int        // waiting senders
+	sending     int        // senders with a request in flight
+	slow        int        // consecutive requests that took slowRequest or longer
+	outage      *Error     // the current retryable error, or nil
+	outageStart time.Time  // when the first request of the current outage was sent
+	failed      int        // consecutive failures
+	started     bool
+	closed      bool
 }
 
 func newProducer(config Config, pool *pool) *producer {
@@ -53,7 +53,7 @@ func (p *producer) close() {
 	p.closed = true
 	for _, b := range p.queue {
 		b.receipts = make([]Receipt, len(b.tasks))
-		fill(b.receipts, ErrClosed)
+		failAll(b.receipts, ErrClosed)
 		close(b.done)
 	}
 	p.queue = nil
@@ -79,13 +79,13 @@ func (p *producer) add(tasks []encoded, placed func(place)) error {
 	}
 	p.start()
 	for i, t := range tasks {
-		placed(p.addOne(t, i == 0))
+		placed(p.addToOpenBatch(t, i == 0))
 	}
 	return nil
 }
 
-// addOne puts a task into the open batch. The caller holds mu.
-func (p *producer) addOne(t encoded, startsCall bool) place {
+// addToOpenBatch puts a task into the open batch. The caller holds mu.
+func (p *producer) addToOpenBatch(t encoded, startsCall bool) place {
 	before := p.ready()
 	var last *batch
 	if n := len(p.queue); n > 0 {
@@ -145,14 +145,14 @@ func (p *producer) retryDeadline(b *batch) (until time.Time, failed int) {
 // initialDeadline returns the deadline of a batch that has not been tried. The caller holds mu.
 func (p *producer) initialDeadline(b *batch) time.Time {
 	from := b.began
-	if p.outage != nil && p.since.After(from) {
-		from = p.since
+	if p.outage != nil && p.outageStart.After(from) {
+		from = p.outageStart
 	}
 	return from.Add(p.config.RetryFor)
 }
 
-// limit returns the timeout of an attempt that starts now, or the outage's error if the batch has expired.
-func (p *producer) limit(b *batch, now time.Time) (time.Duration, *Error) {
+// attemptTimeout returns the timeout of an attempt that starts now, or the outage's error if the batch has expired.
+func (p *producer) attemptTimeout(b *batch, now time.Time) (time.Duration, *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.config.RetryFor < 0 || p.outage == nil {
@@ -203,9 +203,9 @@ func (p *producer) start() {
 	}
 }
 
-// abandon withdraws a task whose caller has stopped waiting, and returns the error of any current outage. It reports false if the task
+// withdraw removes a task whose caller has stopped waiting, and returns the error of any current outage. It reports false if the task
 // may have been sent.
-func (p *producer) abandon(at place) (outage *Error, ok bool) {
+func (p *producer) withdraw(at place) (outage *Error, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at.batch.inFlight {

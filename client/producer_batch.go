@@ -29,19 +29,19 @@ const (
 // delivers it (delivery.go). The callers wait for done. A caller that stops waiting withdraws its
 // task by setting it to nil, which keeps the other indexes valid.
 //
-// Invariant: tasks does not change while inFlight is set, and tried implies inFlight. A task
+// Invariant: tasks does not change while inFlight is set, and maybeSent implies inFlight. A task
 // that a server may have seen is therefore never withdrawn.
 type batch struct {
 	name  string    // the caller's request ID, if any; the batch then belongs to that call alone
 	began time.Time // when the first task was added
 
 	// Guarded by producer.mu.
-	tasks    []encoded
-	calls    []int     // the index of the first task of each call but the first
-	bytes    int       // the total size of the tasks that were added
-	inFlight bool      // a request with its tasks may have been sent
-	tried    bool      // a request may have reached a server
-	until    time.Time // when the sender gives up; zero before the first failure
+	tasks     []encoded
+	calls     []int     // the index of the first task of each call but the first
+	bytes     int       // the total size of the tasks that were added
+	inFlight  bool      // a request with its tasks may have been sent
+	maybeSent bool      // a request may have reached a server
+	until     time.Time // when the sender gives up; zero before the first failure
 
 	// Written by the sender before it closes done.
 	done     chan struct{}

@@ -210,7 +210,7 @@ func (q Queues) Set(ctx context.Context, name string, s QueueSettings, fields ..
 	resp, err := q.service.SetQueue(ctx, &rowlockv1.SetQueueRequest{
 		Name: name, Settings: convert[rowlockv1.QueueSettings](&s), Fields: fields, RequestId: requestID(ctx),
 	})
-	return one[QueueInfo](resp.GetQueue(), inOptions(err))
+	return one[QueueInfo](resp.GetQueue(), withOptionNames(err))
 }
 
 // Pause stops dispatch from a queue. New tasks are still accepted.

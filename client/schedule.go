@@ -209,7 +209,7 @@ func (s Schedules) put(ctx context.Context, name, expression string, req *rowloc
 	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
-		return nil, inOptions(err)
+		return nil, withOptionNames(err)
 	}
 	if resp.GetSkipped() {
 		return nil, errEnded

@@ -202,5 +202,5 @@ func (t NewTask) Child(queue string) (*rowlockv1.NewTask, error) {
 	if err := buildIn(queue, child, t.Args, t.Options); err != nil {
 		return nil, err
 	}
-	return child, inOptions(checkText(child))
+	return child, withOptionNames(checkText(child))
 }

@@ -147,7 +147,7 @@ func (w Workflows) enqueue(ctx context.Context, name string, tasks []*rowlockv1.
 	}
 	resp, err := w.service.EnqueueGraph(ctx, &rowlockv1.EnqueueGraphRequest{Name: name, Tasks: tasks, RequestId: requestID(ctx)})
 	if err != nil {
-		return GraphReceipt{}, inOptions(err)
+		return GraphReceipt{}, withOptionNames(err)
 	}
 	return GraphReceipt{WorkflowID: resp.GetWorkflowId(), TaskIDs: resp.GetTaskIds()}, nil
 }

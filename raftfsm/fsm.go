@@ -191,7 +191,7 @@ func (f *fsm) stopAt(entry *raft.Log, ours *batch, err error) {
 func (f *fsm) skipStale(entry *raft.Log, ours *batch, err error) {
 	f.logger.Warn("skipping an entry proposed before the restore",
 		"index", entry.Index, "term", entry.Term)
-	f.metrics.passedOver.Inc()
+	f.metrics.staleEntries.Inc()
 	if ours != nil {
 		ours.fail(err)
 		f.proposer.release(ours)
@@ -228,7 +228,7 @@ func (f *fsm) Restore(stream io.ReadCloser) error {
 		return errors.Join(err, os.Remove(received.path))
 	}
 
-	err := f.checkpoints.abandon(func() error { return f.install(received) })
+	err := f.checkpoints.replaceState(func() error { return f.install(received) })
 	if err != nil {
 		return err
 	}

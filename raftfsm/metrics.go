@@ -31,7 +31,7 @@ type metrics struct {
 	installSeconds    prometheus.Histogram
 	sendSeconds       prometheus.Histogram
 	restores          prometheus.Counter
-	passedOver        prometheus.Counter
+	staleEntries      prometheus.Counter
 	expiredSessions   prometheus.Counter
 	pauses            prometheus.Counter
 	mismatches        prometheus.Counter
@@ -69,7 +69,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m.sendSeconds = m.histogram("rowlock_snapshot_send_seconds", "Time to send a snapshot, until the follower has loaded it or "+
 		"failed. Leader only.", transferSeconds())
 	m.restores = m.counter("rowlock_restores_total", "Backup restores applied.")
-	m.passedOver = m.counter("rowlock_restore_passed_over_entries_total", "Log entries proposed before a restore and committed after "+
+	m.staleEntries = m.counter("rowlock_restore_passed_over_entries_total", "Log entries proposed before a restore and committed after "+
 		"it. They have no effect, and their requests fail.")
 	m.expiredSessions = m.counter("rowlock_sessions_expired_total", "Worker sessions that this member expired as leader because "+
 		"heartbeats stopped.")
@@ -123,7 +123,7 @@ func (m *metrics) register(n *Node) error {
 		"in the state file.", func() float64 { return float64(n.store.Position().Index) })
 	m.gauge("rowlock_checkpoint_last_timestamp_seconds", "Unix time at which the state file was last up to date, "+
 		"even if there was nothing to write.", func() float64 {
-		return float64(n.checkpoints.current.Load()) / 1e9
+		return float64(n.checkpoints.upToDateAt.Load()) / 1e9
 	})
 	m.gauge("rowlock_degraded", "1 while the member lacks the disk space to accept new tasks or write its state file.", func() float64 {
 		if n.checkpoints.degraded() != "" || n.space.Short() != nil {

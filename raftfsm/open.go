@@ -149,14 +149,14 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.space = room
 	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
 	n.quotas = n.memory.quotas
-	n.proposer.memory, n.proposer.refresh = n.memory, n.clockMonitor.refresh
+	n.proposer.memory, n.proposer.refreshClock = n.memory, n.clockMonitor.refresh
 	n.openOutput()
 	n.checkpoints.free = room.Free
 	compactor.archive = archivePin{replica: n.replica, log: n.log, space: room, config: c}
 	n.leaderHealth.space = room
 	n.log.leads = func() bool { return r.Load() != nil && r.Load().State() == raft.Leader }
 	n.proposer.space = spaceCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
-	n.proposer.timeline, n.proposer.closed, n.proposer.level = n.Timeline(), n.leaderError, n.replica.level
+	n.proposer.timeline, n.proposer.whyClosed, n.proposer.level = n.Timeline(), n.leaderError, n.replica.level
 	// A successor with other timeouts allows only for a lease of the default length.
 	lease := &leaderLease{alone: alone, length: min(c.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
 	sessions := session.New(session.Member{

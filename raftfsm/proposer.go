@@ -124,13 +124,13 @@ type proposer struct {
 	memory  *memoryGuard                       // refuses new work when memory is short
 	metrics *metrics
 
-	node       uint64              // random ID of this process, written to its entries' headers
-	wake       chan struct{}       // wakes the flusher
-	watched    chan submittedEntry // from the flusher to watch
-	closed     func() error        // returns the error for proposals while the proposer is closed
-	level      func() uint32       // returns the cluster's feature level
-	dispatcher func() Dispatcher   // returns the source of companions, or nil
-	refresh    func()              // updates clock; see clockMonitor.refresh
+	node         uint64              // random ID of this process, written to its entries' headers
+	wake         chan struct{}       // wakes the flusher
+	watched      chan submittedEntry // from the flusher to watch
+	whyClosed    func() error        // returns the error for proposals while the proposer is closed
+	level        func() uint32       // returns the cluster's feature level
+	dispatcher   func() Dispatcher   // returns the source of companions, or nil
+	refreshClock func()              // updates clock; see clockMonitor.refresh
 
 	// Owned by the flusher.
 	random          *rand.ChaCha8 // source of the entries' seeds
@@ -139,7 +139,7 @@ type proposer struct {
 	yield           func()        // lets other goroutines run
 
 	mu       sync.Mutex // guards the fields below
-	leads    bool       // whether the proposer is open
+	isOpen   bool       // whether new proposals are accepted
 	ended    bool       // the flusher has exited, so the proposer cannot reopen
 	timeline uint64     // changes with each restore; see enterTimeline
 	pauses   int        // leadership transfers in progress; no entry is sealed while positive
@@ -175,16 +175,16 @@ func newProposer(config ProposalConfig, clk *clock.Clock, metrics *metrics) (*pr
 	random := rand.NewChaCha8(seed)
 
 	return &proposer{
-		config:   config,
-		clock:    clk,
-		metrics:  metrics,
-		refresh:  func() {},
-		node:     random.Uint64(),
-		random:   random,
-		yield:    runtime.Gosched,
-		wake:     make(chan struct{}, 1),
-		watched:  make(chan submittedEntry, 2*maxInFlight),
-		inFlight: map[uint64]*batch{},
+		config:       config,
+		clock:        clk,
+		metrics:      metrics,
+		refreshClock: func() {},
+		node:         random.Uint64(),
+		random:       random,
+		yield:        runtime.Gosched,
+		wake:         make(chan struct{}, 1),
+		watched:      make(chan submittedEntry, 2*maxInFlight),
+		inFlight:     map[uint64]*batch{},
 	}, nil
 }
 
@@ -192,12 +192,12 @@ func newProposer(config ProposalConfig, clk *clock.Clock, metrics *metrics) (*pr
 // or an error. While the node is running, it never calls done on the caller's goroutine. If
 // urgent is set, the commands may exceed the limits on pending proposals; see urgentDivisor.
 func (p *proposer) submit(commands []task.Command, urgent bool, done func([]task.Result, error)) {
-	p.submitSeen(commands, proposalTimeline{}, urgent, done)
+	p.submitBasedOn(commands, proposalTimeline{}, urgent, done)
 }
 
-// submitSeen is like submit, for commands that depend on state that the caller has read. It fails
-// with ErrRestored if a restore has replaced that state; see proposalTimeline.
-func (p *proposer) submitSeen(
+// submitBasedOn is like submit, for commands that depend on state that the caller has read. It
+// fails with ErrRestored if a restore has replaced that state; see proposalTimeline.
+func (p *proposer) submitBasedOn(
 	commands []task.Command,
 	basedOn proposalTimeline,
 	urgent bool,
@@ -327,10 +327,10 @@ func (p *proposer) admit(commands []task.Command, encoded []byte) (reserved int6
 func (p *proposer) closedError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.leads {
+	if p.isOpen {
 		return nil
 	}
-	return p.closed()
+	return p.whyClosed()
 }
 
 // add appends prop, the proposal of the given commands, to the queue. It fails if the proposal is
@@ -348,8 +348,8 @@ func (p *proposer) add(commands []task.Command, prop proposal, urgent bool) erro
 		return ErrRestored
 	}
 	acceptedEarly := prop.early && !p.ended
-	if !p.leads && !acceptedEarly {
-		return p.closed()
+	if !p.isOpen && !acceptedEarly {
+		return p.whyClosed()
 	}
 	if !p.hasRoom(size, len(commands), urgent) {
 		p.metrics.overloads.Inc()
@@ -411,7 +411,7 @@ func (p *proposer) batchFor(size int) *batch {
 }
 
 // creates reports whether any of the commands creates tasks, or a schedule or task batch that will
-// create tasks. Only these are refused when disk space is short, so existing tasks can still finish.
+// create tasks. Only these are refused when disk space is short, so existing tasks can finish.
 func creates(commands []task.Command) bool {
 	for _, c := range commands {
 		switch c := task.Inner(c).(type) {
@@ -444,14 +444,14 @@ func (p *proposer) signal() {
 func (p *proposer) open() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.leads = !p.ended
+	p.isOpen = !p.ended
 }
 
-// close rejects the queued proposals with the error why, and stops accepting new ones. raft
+// close rejects the queued proposals with the given error, and stops accepting new ones. raft
 // decides the outcome of the entries in flight.
 func (p *proposer) close(why error) {
 	p.mu.Lock()
-	p.leads = false
+	p.isOpen = false
 	for _, b := range p.queue {
 		for _, prop := range b.proposals {
 			p.refused = append(p.refused, refusal{prop.done, why})

@@ -89,7 +89,7 @@ func testProposer(t *testing.T, change func(p *proposer)) (*proposer, *fakeLog) 
 	p.log, p.level = log, func() uint32 { return task.BaseLevel }
 	p.memory = newMemoryGuard(&replica{}, clusterMemory{})
 	p.space = admitFunc(func() error { return nil })
-	p.closed = func() error { return &NotLeaderError{Leader: "elsewhere"} }
+	p.whyClosed = func() error { return &NotLeaderError{Leader: "elsewhere"} }
 	p.dispatcher = func() Dispatcher { return nil }
 	change(p)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -343,7 +343,7 @@ func TestCloseRefusesQueuedProposals(t *testing.T) {
 	flying := submit(p, []task.Command{beat()}, false)
 	e := take(t, log.entries)
 	queued := submit(p, []task.Command{beat()}, false)
-	p.close(p.closed())
+	p.close(p.whyClosed())
 	var notLeader *NotLeaderError
 	if a := take(t, queued); !errors.As(a.err, &notLeader) || notLeader.Leader != "elsewhere" {
 		t.Fatalf("%v", a.err)

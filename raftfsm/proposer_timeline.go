@@ -35,7 +35,7 @@ func (n *Node) SubmitSeen(
 	done func([]task.Result, error),
 ) {
 	basedOn := proposalTimeline{set: true, timeline: timeline}
-	n.proposer.submitSeen(commands, basedOn, urgent, done)
+	n.proposer.submitBasedOn(commands, basedOn, urgent, done)
 }
 
 // enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to

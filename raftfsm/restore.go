@@ -353,7 +353,7 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	}
 	// Reject proposals that are based on the old state, and accept no others until the leader-only state is rebuilt.
 	f.proposer.enterTimeline(c.Timeline)
-	if err := f.checkpoints.abandon(func() error { return f.install(&image{path: path, position: p, began: start}) }); err != nil {
+	if err := f.checkpoints.replaceState(func() error { return f.install(&image{path: path, position: p, began: start}) }); err != nil {
 		return err
 	}
 	f.metrics.restores.Inc()

@@ -193,7 +193,7 @@ type writer struct {
 	hasPayloads bool    // whether the payload bucket had any keys before this transaction
 
 	historyAdded int                   // history keys written so far; see trimBudget
-	copies       map[task.ID]taskValue // payloads that stageCopy has read, by the receiving task
+	copies       map[task.ID]taskValue // payloads that stageCopy has read, by recipient ID
 
 	staged    garbage // new keys, which are garbage until the position is written
 	split     bool    // whether staging has filled a transaction and started another
@@ -336,10 +336,10 @@ func (w *writer) putDigests() error {
 // progressEvery is the number of records between calls of writer.progress.
 const progressEvery = 1024
 
-// step reports progress periodically. It is called before the i-th record of a loop. It
-// deliberately does not yield the processor: a slower checkpoint would fall behind, and all
-// writes would then have to wait for it.
-func (w *writer) step(i int) {
+// reportProgress calls w.progress once per progressEvery records. i is the index of the next
+// record. It deliberately does not yield the processor: a slower checkpoint would fall behind,
+// and all writes would then have to wait for it.
+func (w *writer) reportProgress(i int) {
 	if i%progressEvery == 0 && w.progress != nil {
 		w.progress()
 	}
@@ -381,7 +381,7 @@ func (w *writer) stageRecords(records []task.Record) (rest []task.Record, err er
 	}
 
 	for i, record := range records {
-		w.step(i)
+		w.reportProgress(i)
 		if !mayBeLarge(record) {
 			rest = append(rest, record)
 			continue
@@ -415,7 +415,7 @@ func mayBeLarge(r task.Record) bool {
 func (w *writer) writeRecords(records []task.Record) (err error) {
 	var bucket *table // shared by consecutive records of one kind
 	for i, record := range records {
-		w.step(i)
+		w.reportProgress(i)
 		if i == 0 || record.Kind != records[i-1].Kind {
 			bucket, err = w.table(bucketOf(record.Kind))
 			if err != nil {

@@ -30,7 +30,7 @@ func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
 	first, size := run.Tasks[0].Sequence, 0
 	w.tasks = w.tasks[:0]
 	for i := from; i < len(run.Tasks) && i-from < chunkTasks; i++ {
-		w.step(i)
+		w.reportProgress(i)
 		f := &run.Tasks[i]
 		if f.Sequence != first+uint64(i) {
 			return fmt.Errorf("sequence %d follows %d", f.Sequence, first+uint64(i)-1)

@@ -101,7 +101,7 @@ func (w *writer) copiedPayload(id, from task.ID) (payload []byte, crc uint32, er
 // must have been passed to w.live.read and stagePayloads.
 func (w *writer) writeTasks(changes []task.TaskChange) error {
 	for i := range changes {
-		w.step(i)
+		w.reportProgress(i)
 		change := &changes[i]
 		key := taskKey(change.ID)
 		old := w.live.at(i)

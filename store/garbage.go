@@ -131,7 +131,7 @@ func (w *writer) sweep() error {
 		return err
 	}
 	for i, k := range slices.Backward(g) {
-		w.step(i)
+		w.reportProgress(i)
 		t, err := w.table(k.bucket)
 		if err != nil {
 			return err

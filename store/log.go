@@ -51,9 +51,9 @@ type LogStore struct {
 	fileMu sync.RWMutex
 	bolt   *raftboltdb.BoltStore
 
-	segments *wal.Log  // nil if the entries are in bolt
-	sizes    logSizes  // the approximate size of each entry
-	written  busyTimer // the total time spent in writes
+	segments  *wal.Log  // nil if the entries are in bolt
+	sizes     logSizes  // the approximate size of each entry
+	writeTime busyTimer // the total time spent in writes
 
 	vacuumMu sync.Mutex // held by a running vacuum
 }
@@ -173,7 +173,7 @@ func (l *LogStore) closeFiles() (err error) {
 }
 
 // Written returns the total time spent writing the log up to now, including a write in progress.
-func (l *LogStore) Written(now time.Time) time.Duration { return l.written.until(now) }
+func (l *LogStore) Written(now time.Time) time.Duration { return l.writeTime.until(now) }
 
 // read calls fn with raft.db, and keeps a vacuum from replacing the file meanwhile. If a damaged
 // page makes bbolt panic, read returns ErrCorrupt.
@@ -197,9 +197,9 @@ func (l *LogStore) change(op string, fn func() error) error {
 	stopWatchdog := l.options.Watchdog.Start(op)
 	stop := l.boltLogger.stopOnError(stopWatchdog)
 
-	l.written.begin(time.Now())
+	l.writeTime.begin(time.Now())
 	err := disk.NoSpace(guard(fn))
-	l.written.end(time.Now())
+	l.writeTime.end(time.Now())
 
 	stop()
 	elapsed := l.options.Now().Sub(start)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -146,7 +147,7 @@ func (c Config) checkTexts() error {
 // info returns the description with which the worker registers.
 func (c Config) info(kinds []string) *rowlockv1.WorkerInfo {
 	info := &rowlockv1.WorkerInfo{WorkerId: c.Name, Kinds: kinds, Pool: c.Pool, Labels: c.Labels}
-	for _, name := range sortedKeys(c.Queues) {
+	for _, name := range slices.Sorted(maps.Keys(c.Queues)) {
 		info.Queues = append(info.Queues, &rowlockv1.QueueWeight{
 			Queue: name, Weight: uint32(c.Queues[name]), MaxRunning: uint32(c.MaxRunning[name]),
 		})

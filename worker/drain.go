@@ -46,7 +46,7 @@ func (w *Worker) drain() error {
 func (lt *leaseTable) drain() {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	lt.drained = true
+	lt.draining = true
 	lt.releaseQueued()
 }
 
@@ -131,7 +131,7 @@ func (w *Worker) finishWhenDrained(ctx context.Context, stop func()) {
 	why := "drained by an operator"
 	select {
 	case <-w.drained:
-	case why = <-w.done:
+	case why = <-w.selfStop:
 	case <-ctx.Done():
 		return
 	}

@@ -28,7 +28,7 @@ func (w *Worker) finishWhenEmpty(ctx context.Context) {
 		empty, err := w.isEmpty(ctx)
 		switch {
 		case empty:
-			w.done <- "its queues are empty"
+			w.selfStop <- "its queues are empty"
 			return
 		case err != nil && ctx.Err() == nil:
 			w.config.Logger.Warn("cannot determine whether the queues are empty", "error", err)

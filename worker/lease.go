@@ -32,22 +32,22 @@ type lease struct {
 	handlerTime time.Duration // pace.handlerTime when the task was received
 	began       time.Time     // when the handler was allowed to start, or zero
 
-	cancel   context.CancelCauseFunc // cancels the context of the running handler
-	cause    error                   // the reason that the lease is gone
-	started  bool                    // the start has been reported to the servers
-	stopping bool                    // the handler was asked to stop
-	replaced bool                    // the outcome is not replaced by a failure (again) if the servers reject it as invalid
-	givenUp  bool                    // its context was cancelled because the session TTL passed without a response from the servers
-	ran      atomic.Bool             // the handler has been called
+	cancel    context.CancelCauseFunc // cancels the context of the running handler
+	cause     error                   // the reason that the lease is gone
+	startSent bool                    // the start has been reported to the servers
+	stopping  bool                    // the handler was asked to stop
+	replaced  bool                    // the outcome is not replaced by a failure (again) if the servers reject it as invalid
+	givenUp   bool                    // its context was cancelled because the session TTL passed without a response from the servers
+	ran       atomic.Bool             // the handler has been called
 
 	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler need not wait. take sets it once.
 	confirmed   chan struct{}
 	unconfirmed bool // confirmed is still open
 	stuck       bool // the handler ignores its timeout, and its goroutine has been replaced
 
-	percent  uint32
-	message  string
-	progress bool // percent and message have not been sent yet
+	percent        uint32
+	message        string
+	progressUnsent bool // percent and message have not been sent yet
 
 	journal     journal.Journal   // has its own mutex
 	codec       journalCodec      // set before the handler starts
@@ -101,8 +101,8 @@ func (l *lease) reportProgress(percent int, message string) {
 		return
 	}
 	l.percent, l.message = uint32(percent), message
-	if !l.progress {
-		l.progress = true
+	if !l.progressUnsent {
+		l.progressUnsent = true
 		lt.out.progressed = append(lt.out.progressed, l)
 	}
 	lt.wakeSender()

@@ -30,10 +30,10 @@ type leaseTable struct {
 	leases map[uint64]*lease
 	digest uint64
 
-	running map[string]*lease // by task ID, until the handler returns
-	confirm confirmations
-	replace func() // starts a handler goroutine; called with mu held
-	overrun func() // stops the worker because too many handlers are stuck; called with mu held
+	running        map[string]*lease // by task ID, until the handler returns
+	confirm        confirmations
+	startHandler   func() // starts a handler goroutine; called with mu held
+	onTooManyStuck func() // stops the worker; called with mu held
 
 	queue  fifo      // leases that are waiting for a handler
 	work   sync.Cond // signalled when the queue has a lease or the table is closed
@@ -51,10 +51,10 @@ type leaseTable struct {
 	remaining    int       // the number of tasks that may still start; negative means unlimited
 	onTaskLimit  func()    // called with mu held when remaining reaches 0
 	watched      bool      // awaitIdle uses change, even though the worker is not draining
-	drained      bool      // the worker accepts no more tasks
+	draining     bool      // the worker accepts no more tasks
 	closed       bool      // the handler goroutines must exit
 	disconnected bool      // the worker will not connect again
-	change       sync.Cond // signalled when a lease or handler ends, if drained or watched is set
+	change       sync.Cond // signalled when a lease or handler ends, if draining or watched is set
 
 	// pendingLogs holds log calls that run after mu is released, because the log handler is the program's code.
 	pendingLogs []func()
@@ -135,7 +135,7 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 			lt.wakeSender()
 			continue
 		}
-		if lt.drained || lt.queue.len() >= maxHeld {
+		if lt.draining || lt.queue.len() >= maxHeld {
 			lt.releaseUnstarted(l)
 			continue
 		}
@@ -195,7 +195,7 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 		l.state, l.cancel = leaseRunning, cancel
 		lt.counts.busy++
 		lt.begin()
-		lt.out.begun = append(lt.out.begun, l)
+		lt.out.started = append(lt.out.started, l)
 		lt.wakeSender()
 		return l
 	}
@@ -221,7 +221,7 @@ func (lt *leaseTable) begin() {
 		return
 	}
 	if lt.remaining--; lt.remaining == 0 {
-		lt.drained = true
+		lt.draining = true
 		lt.releaseQueued()
 		lt.onTaskLimit()
 	}
@@ -229,7 +229,7 @@ func (lt *leaseTable) begin() {
 
 // changed wakes the goroutines that wait for leases or handlers to end. The caller holds mu.
 func (lt *leaseTable) changed() {
-	if lt.drained || lt.watched {
+	if lt.draining || lt.watched {
 		lt.change.Broadcast()
 	}
 }

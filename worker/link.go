@@ -193,7 +193,7 @@ func (k *link) serve(
 	cancel(nil)
 	background.Wait()
 
-	// If one of the goroutines cancelled the stream, its reason says more than Recv's error.
+	// If one of the goroutines cancelled the stream, its cause is more specific than Recv's error.
 	cause := context.Cause(ctx)
 	_, panicked := errors.AsType[*PanicError](cause)
 	if panicked || errors.Is(cause, errNoResponse) {
@@ -224,7 +224,7 @@ func (k *link) hello(
 	if k.session != 0 {
 		_, hello.Held = k.table.heldLeases()
 	}
-	sent := k.deadline.now() // the TTL counts from here, so it ends before that of the servers
+	sent := k.deadline.now() // counting from here, the TTL expires before it does on the servers
 	err := stream.Send(&rowlockv1.WorkRequest{Hello: hello})
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err

@@ -41,7 +41,7 @@ const (
 // outcome again.
 type outbox struct {
 	outcomes   []*lease // leases whose attempt has ended
-	begun      []*lease // leases whose start has not been reported yet
+	started    []*lease // leases whose start has not been reported yet
 	progressed []*lease // leases with a new progress report
 
 	// The server remembers these values, so only changes are sent.
@@ -108,11 +108,11 @@ func outcomeBytes(outcome *rowlockv1.Outcome) int {
 // fillStarted adds the tokens of the attempts that have started and are still running. The
 // caller holds mu.
 func (lt *leaseTable) fillStarted(req *rowlockv1.WorkRequest) {
-	for _, l := range lt.out.begun {
-		if l.state != leaseRunning || l.started {
+	for _, l := range lt.out.started {
+		if l.state != leaseRunning || l.startSent {
 			continue // the attempt has ended, or its start was already reported
 		}
-		l.started = true
+		l.startSent = true
 		req.Started = append(req.Started, l.given.GetToken())
 		if l.unconfirmed {
 			// The handler waits until the leader has seen this message. The sender adds a
@@ -120,7 +120,7 @@ func (lt *leaseTable) fillStarted(req *rowlockv1.WorkRequest) {
 			lt.confirm.unsent = append(lt.confirm.unsent, l)
 		}
 	}
-	lt.out.begun = emptied(lt.out.begun)
+	lt.out.started = emptied(lt.out.started)
 }
 
 // fillProgress moves as many progress reports into req as fit. The caller holds mu.
@@ -130,7 +130,7 @@ func (lt *leaseTable) fillProgress(req *rowlockv1.WorkRequest) {
 		if taken >= maxMessageItems || bytes >= maxMessageBytes {
 			break
 		}
-		if l.state == leaseRunning && l.progress {
+		if l.state == leaseRunning && l.progressUnsent {
 			req.Progress = append(req.Progress, &rowlockv1.LeaseProgress{
 				TaskId:  l.given.GetId(),
 				Token:   l.given.GetToken(),
@@ -139,7 +139,7 @@ func (lt *leaseTable) fillProgress(req *rowlockv1.WorkRequest) {
 			})
 			bytes += len(l.message)
 		}
-		l.progress = false // the next report adds the lease to the outbox again
+		l.progressUnsent = false // the next report adds the lease to the outbox again
 		taken++
 	}
 	lt.out.progressed = lt.removeTaken(lt.out.progressed, taken)
@@ -168,7 +168,7 @@ func emptied(s []*lease) []*lease {
 // plus the tasks to prefetch so that handlers need not wait for the network (prefetch.go). The
 // caller holds mu.
 func (lt *leaseTable) capacity() int {
-	if lt.drained {
+	if lt.draining {
 		return 0 // the worker is stopping
 	}
 

@@ -39,7 +39,7 @@ func (lt *leaseTable) reattach(fresh bool) {
 	defer lt.unlock()
 
 	lt.out.outcomes = emptied(lt.out.outcomes)
-	lt.out.begun = emptied(lt.out.begun)
+	lt.out.started = emptied(lt.out.started)
 	lt.out.sentCapacity = -1 // differs from every capacity, so the next message has one
 	lt.out.sentPause = pauseCause{}
 	lt.confirm.unsent = nil
@@ -57,8 +57,8 @@ func (lt *leaseTable) reattach(fresh bool) {
 			lt.lose(l, ErrLeaseLost)
 			lost++
 		case l.state == leaseRunning:
-			l.started = false // the report of its start may have been lost
-			lt.out.begun = append(lt.out.begun, l)
+			l.startSent = false // the report of its start may have been lost
+			lt.out.started = append(lt.out.started, l)
 		}
 	}
 

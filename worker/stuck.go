@@ -64,9 +64,9 @@ func (lt *leaseTable) markStuck(l *lease) {
 	lt.logLater(func() {
 		lt.taskLogger(l, ErrTimeout.Error()).Error("a handler ignores its timeout: the worker is unhealthy until it returns", "stuck", stuck)
 	})
-	lt.replace()
+	lt.startHandler()
 	if stuck >= max(lt.pace.slots, minStuckLimit) {
-		lt.overrun()
+		lt.onTooManyStuck()
 	}
 	lt.wakeSender()
 	lt.changed()

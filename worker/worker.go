@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,8 +20,8 @@ import (
 //	servers <--> link <--> lease table <--> handler goroutines
 //
 //   - The link (link.go) keeps a stream to a server. It adds leased tasks to the table, and sends
-//     outcomes and heartbeats. The heartbeats keep the session alive, which is the worker's
-//     registration with the servers and owns its leases.
+//     outcomes and heartbeats. The heartbeats renew the session: the worker's registration with
+//     the servers, which owns its leases.
 //   - Config.Concurrency handler goroutines (handlerLoop) each take a task from the table, run its
 //     handler and store the outcome.
 //   - monitorSession (session_deadline.go) cancels the handlers if the session expires.
@@ -61,7 +59,7 @@ type Worker struct {
 	readyOnce sync.Once     // closes ready
 	drained   chan struct{} // closed when an operator drains the worker
 	drainOnce sync.Once     // closes drained
-	done      chan string   // receives the reason that the worker stops itself; never blocks
+	selfStop  chan string   // receives why the worker stops itself; sends never block
 	leave     chan struct{} // closed to make the link close the session
 }
 
@@ -89,13 +87,13 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		ready:    make(chan struct{}),
 		leave:    make(chan struct{}),
 		drained:  make(chan struct{}),
-		done:     make(chan string, 2), // one for MaxTasks and one for UntilEmpty
+		selfStop: make(chan string, 2), // one for MaxTasks and one for UntilEmpty
 	}
 	w.journalCache = journal.NewCache(journal.CacheBytes)
 	w.outputSender = newOutputSender(config, rowlockv1.NewOutputServiceClient(c.Conn()))
 	w.streamSender = newStreamSender(config, rowlockv1.NewStepServiceClient(c.Conn()))
 	w.table = newLeaseTable(config, w.wake)
-	w.table.onTaskLimit = func() { w.done <- "it has reached its task limit" }
+	w.table.onTaskLimit = func() { w.selfStop <- "it has reached its task limit" }
 	return w, nil
 }
 
@@ -144,7 +142,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	stop := func() { stopWithCause(nil) }
 	defer stop()
 
-	w.table.overrun = func() { stopWithCause(ErrStuck) } // called if too many handlers are stuck
+	w.table.onTooManyStuck = func() { stopWithCause(ErrStuck) }
 	w.startHandlers(base)
 
 	var background sync.WaitGroup
@@ -193,7 +191,7 @@ func (w *Worker) startHandlers(base context.Context) {
 	startOne := func() {
 		w.pool.Go(func() { w.handlerLoop(base, handlers) })
 	}
-	w.table.replace = startOne
+	w.table.startHandler = startOne
 	for range w.config.Concurrency {
 		startOne()
 	}
@@ -343,6 +341,3 @@ func (w *Worker) attempt(
 	}
 	l.shortResult = l.task.shortResult // sent instead if the servers refuse a large result
 }
-
-// sortedKeys returns the keys of m in ascending order.
-func sortedKeys(m map[string]int) []string { return slices.Sorted(maps.Keys(m)) }
