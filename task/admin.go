@@ -29,7 +29,7 @@ func (c *Replace) apply(m *Machine) Result {
 	if r.state == Running || r.state == Blocked {
 		return Result{Items: []Item{{ID: c.ID, Code: WrongState, State: r.state}}}
 	}
-	if r.flags&(flagMember|flagBatch|flagJoined) != 0 {
+	if r.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
 		code := m.amend(s, r, &c.Task)
 		return Result{Items: []Item{{ID: c.ID, Code: code, State: r.state}}}
 	}
@@ -134,7 +134,7 @@ func (*Delete) creates() creation { return creation{} }
 func (*Delete) needs(*needWalk)   {}
 
 func (c *Delete) apply(m *Machine) Result {
-	return m.each(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
+	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
 }
 
 // delete removes a task without adding it to the history. It refuses a running task. If the argument only is not None, it also refuses a
@@ -154,7 +154,7 @@ func (*Reset) level() uint32     { return BaseLevel }
 func (*Reset) creates() creation { return creation{} }
 func (*Reset) needs(*needWalk)   {}
 
-func (c *Reset) apply(m *Machine) Result { return m.each(c.IDs, None, m.reset) }
+func (c *Reset) apply(m *Machine) Result { return m.applyToTasks(c.IDs, None, m.reset) }
 
 // reset revokes the lease of a running task and requeues it without counting the attempt.
 func (m *Machine) reset(s slot, r *record) Code {
@@ -197,7 +197,7 @@ func (*Reschedule) creates() creation { return creation{} }
 func (*Reschedule) needs(*needWalk)   {}
 
 func (c *Reschedule) apply(m *Machine) Result {
-	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
+	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
 		if m.isSuspended(r) {
 			return m.rescheduleSleep(s, r, c)
 		}
@@ -253,7 +253,7 @@ func (c *Move) apply(m *Machine) Result {
 		return Result{Code: Draining}
 	}
 	carriers := m.movedCarriers(c.IDs, q)
-	return m.each(c.IDs, None, func(s slot, r *record) Code {
+	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code {
 		if r.state == Running {
 			return WrongState
 		}
@@ -280,7 +280,7 @@ func (m *Machine) moveCarrying(s slot, r *record, q *queue, carries bool) Code {
 		if m.unique[old].until <= m.now || m.level < levelMoveKeepsWindow { // otherwise the window continues in the original queue
 			m.dropKey(old)
 		}
-		m.dirty.unique(old)
+		m.dirty.markUnique(old)
 		m.takeKey(q, key, r.id, c.windowEnd(r.enqueued)-m.now)
 	}
 	if r.state == Pending {
@@ -311,7 +311,7 @@ func (*ResetQuiet) creates() creation { return creation{} }
 func (*ResetQuiet) needs(*needWalk)   {}
 
 func (c *ResetQuiet) apply(m *Machine) Result {
-	return m.each(c.IDs, None, func(s slot, r *record) Code {
+	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code {
 		if r.state == Running && m.lastProgress(r) >= c.Before {
 			return WrongState
 		}

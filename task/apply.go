@@ -43,7 +43,7 @@ func (m *Machine) ApplyIntercepted(
 	if err := m.checkTimeline(header); err != nil {
 		return nil, Effects{}, err
 	}
-	if err := m.admit(commands); err != nil {
+	if err := m.admitLevels(commands); err != nil {
 		return nil, Effects{}, err
 	}
 
@@ -53,8 +53,8 @@ func (m *Machine) ApplyIntercepted(
 	return results, m.effects, nil
 }
 
-// beginLogEntry advances the state time, resets the working state, and lets each kind of record
-// handle the deadlines that have passed.
+// beginLogEntry advances the state time, resets the working state, and handles the deadlines that
+// do not wait for a Tick, such as the ends of holds.
 func (m *Machine) beginLogEntry(term uint64, header Header, wantResults bool) {
 	if !m.RewindingTime() {
 		// A new leader's clock may be behind the old leader's. The state time must not go back.
@@ -120,10 +120,10 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 func (m *Machine) endLogEntry() {
 	m.position = 0
 	m.lastChanged = 0
-	m.endTimeRewind() // if this entry had its last step
-	m.endAnnounced()  // let the next entry report the same queues as ready
-	m.hashAhead()     // bound the work that is left for Hash
-	m.settleMeter()   // charge the changed records to their quotas
+	m.endTimeRewind()  // if this entry had the rewind's last step
+	m.clearAnnounced() // let the next entry report the same queues as ready
+	m.hashAhead()      // bound the work that is left for Hash
+	m.settleMeter()    // charge the changed records to their quotas
 }
 
 // execute applies one command, with a full budget of transitions and bytes. Apply blocks all other
@@ -138,10 +138,10 @@ func (m *Machine) execute(command Command) Result {
 	return command.apply(m)
 }
 
-// each applies a command that acts on a list of tasks, such as Cancel or Retry. It calls fn for
-// every live task in ids, and returns one item per ID, with the code from fn and the task's new
+// applyToTasks applies a command that acts on a list of tasks, such as Cancel or Retry. It calls fn
+// for every live task in ids, and returns one item per ID, with the code from fn and the task's new
 // state. gone is the state to report for a task that fn removes from memory.
-func (m *Machine) each(ids []ID, gone State, fn func(slot, *record) Code) Result {
+func (m *Machine) applyToTasks(ids []ID, gone State, fn func(slot, *record) Code) Result {
 	items := make([]Item, len(ids))
 	for i, id := range ids {
 		items[i].ID = id

@@ -117,7 +117,7 @@ func compactIDs[T any](list []ID, byID map[ID]*T) []ID {
 func (m *Machine) touchBatch(b *batch) {
 	if !b.dirty {
 		b.dirty = true
-		m.dirty.record(KindBatch, uint64(b.id))
+		m.dirty.markID(KindBatch, uint64(b.id))
 	}
 	m.batches.hashes.changed(b)
 	m.meter.noteItem(KindBatch, uint64(b.id))

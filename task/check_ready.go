@@ -253,7 +253,7 @@ func (c *checker) singletons() {
 		case r.state == Running:
 			running[key]++
 		}
-		if r.flags&flagHolds != 0 {
+		if r.flags&flagHoldsKey != 0 {
 			if r.flags&flagOrdered == 0 || r.state == DeadLetter || holders[key] != 0 {
 				c.report("singleton keys", r.id, "it wrongly holds key %q of queue %s", key.key, m.queueOf(r).name)
 			}

@@ -66,14 +66,14 @@ func (s *recordSet) take() recordKey {
 	return k
 }
 
-// record marks a record that is identified by a number as changed. A deletion is also a change.
-func (d *dirtySet) record(k Kind, id uint64) { d.records.add(recordKey{kind: k, id: id}) }
+// markID marks a record that is identified by a number as changed. A deletion is also a change.
+func (d *dirtySet) markID(k Kind, id uint64) { d.records.add(recordKey{kind: k, id: id}) }
 
-// keyed marks a record that is identified by a key as changed.
-func (d *dirtySet) keyed(k Kind, key uniqueKey) { d.records.add(recordKey{kind: k, key: key}) }
+// markKey marks a record that is identified by a key as changed.
+func (d *dirtySet) markKey(k Kind, key uniqueKey) { d.records.add(recordKey{kind: k, key: key}) }
 
-// unique marks the record of a unique key as changed.
-func (d *dirtySet) unique(key uniqueKey) { d.keyed(KindUnique, key) }
+// markUnique marks the record of a unique key as changed.
+func (d *dirtySet) markUnique(key uniqueKey) { d.markKey(KindUnique, key) }
 
 // Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be
 // very many changed records, such as one for each of a million fair keys. A record that changes
@@ -155,7 +155,7 @@ func (m *Machine) encodeRest() {
 		m.dirty.versions.push(r)
 	}
 	// The first Prepare of the next checkpoint must see no growth of the backlog, or it would
-	// encode all changes since now in one call.
+	// encode all the intervening changes in one call.
 	m.dirty.unprepared = math.MaxInt
 }
 

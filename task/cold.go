@@ -452,7 +452,7 @@ func (c *cold) decode(b []byte) {
 // setCold replaces a task's cold fields. As for any change, Machine.touch must precede it.
 func (m *Machine) setCold(r *record, c cold) {
 	// Two facts are duplicated outside the cold fields, where they can be read without decoding:
-	// whether the task has errors, and its lost leases up to the number that isolates it.
+	// whether the task has errors, and its count of lost leases, capped at isolateAfterLost.
 	r.flags &^= flagErrors
 	if len(c.errors) > 0 {
 		r.flags |= flagErrors
@@ -488,9 +488,9 @@ func (m *Machine) setColdBytes(r *record, b []byte) {
 	}
 }
 
-// clone replaces the fields that alias the arena with copies, so that they stay valid when the task
-// changes. It does not copy steps and journal.
-func (c *cold) clone() {
+// detach replaces the fields that alias the arena with copies, so that they stay valid when the
+// task changes. It does not copy steps and journal.
+func (c *cold) detach() {
 	c.uniqueKey = strings.Clone(c.uniqueKey)
 	c.fairKey = strings.Clone(c.fairKey)
 	c.trace = strings.Clone(c.trace)

@@ -34,7 +34,7 @@ func TestCloneLeavesNoStringInTheArena(t *testing.T) {
 	var c cold
 	arena := []byte("kept")
 	eachString(reflect.ValueOf(&c).Elem(), "cold", func(_ string, s *string) { *s = unsafe.String(&arena[0], len(arena)) })
-	c.clone()
+	c.detach()
 	copy(arena, "lost")
 	eachString(reflect.ValueOf(&c).Elem(), "cold", func(path string, s *string) {
 		if *s != "kept" {

@@ -9,8 +9,8 @@ package task
 // that creates controls, it checks the growth against the queue's quotas (needWalk.controls) and
 // against a limit for the whole cluster (AdmitsControls).
 //
-// Apply asks only whether a queue has controls, which keeps it from being evicted as idle. It never
-// depends on their sizes, so the estimates may differ between versions.
+// A queue that has controls is not evicted as idle. Apply does not otherwise depend on their sizes,
+// so the estimates may differ between versions.
 //
 // Invariant: queue.controlBytes is the sum of the footprints of the queue's controls, and
 // Machine.controlBytes is the sum over all queues.
@@ -36,7 +36,8 @@ func (h *ActiveHold) footprint() int {
 // limitedKeyFootprint estimates the memory of a fair key with its own limits, in bytes.
 func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
 
-// countControl adds bytes, which is negative for a removal, to the memory of the queue's controls.
+// countControl adds bytes to the footprint of the queue's controls. For a removal, bytes is
+// negative.
 func (q *queue) countControl(m *Machine, bytes int) {
 	q.controlBytes += bytes
 	m.controlBytes += bytes

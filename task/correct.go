@@ -47,7 +47,7 @@ func (*Correct) creates() creation   { return creation{} }
 func (c *Correct) needs(w *needWalk) { w.change(c) }
 
 func (c *Correct) apply(m *Machine) Result {
-	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
+	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
 		switch {
 		case r.state == Running:
 			return WrongState

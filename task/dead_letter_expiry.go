@@ -14,7 +14,7 @@ func expirySlack(retention Duration) Duration { return max(retention/100, second
 // them would change the outcome of their group.
 func (m *Machine) expiresAt(r *record) Time {
 	retention := m.queueOf(r).settings.DeadLetterRetention
-	if retention == 0 || r.flags&(flagMember|flagBatch|flagJoined) != 0 {
+	if retention == 0 || r.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
 		return 0
 	}
 	return after(m.tasks.extra(r).at, retention)

@@ -248,7 +248,7 @@ func (m *Machine) enterDocument(key uniqueKey, d *document) {
 func (m *Machine) touchDocument(key uniqueKey, space DocumentSpace) uint64 {
 	revision := m.nextRevision()
 	m.documents.spaces[space].changed = revision
-	m.dirty.keyed(KindDocument, key)
+	m.dirty.markKey(KindDocument, key)
 	return revision
 }
 

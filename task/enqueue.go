@@ -112,7 +112,7 @@ func (m *Machine) acceptFor(task *NewTask, by source) Item {
 		return Item{Code: Invalid}
 	}
 	if task.Queue == refusedQueue && m.level >= LevelQuotas {
-		// The leader has proposed this placeholder for a task that a quota refuses.
+		// The leader substitutes this placeholder for a task that exceeds a quota.
 		return Item{Code: QuotaExceeded}
 	}
 
@@ -151,15 +151,15 @@ func (m *Machine) acceptFor(task *NewTask, by source) Item {
 	return m.create(queue, task, key, &deps, by)
 }
 
-// resolveUniqueKey applies a new task's UniqueMode, which may debounce or cancel the holder, the
-// task that has the key now. waits lists the parents that the new task will wait for.
+// resolveUniqueKey applies a new task's UniqueMode, which may debounce or cancel the key's current
+// holder. waits lists the parents that the new task will wait for.
 //
 // If free is true, the task can be created: the key is available and the queue has space. Otherwise
 // resp is the response for the task.
 func (m *Machine) resolveUniqueKey(
 	queue *queue, key uniqueKey, task *NewTask, waits []ID,
 ) (resp Item, free bool) {
-	// A holder that an unfinished purge or cancellation covers counts as removed, so remove it now.
+	// If a purge or cancellation in progress would remove the holder later, remove it now.
 	m.sweepHolder(key, waits)
 	if task.UniqueMode == UniqueDebounce {
 		resp, done := m.debounce(queue, key, task)
@@ -278,7 +278,7 @@ func (m *Machine) initCold(
 	if w := by.workflow; w != nil {
 		cold.workflow = w.id
 		cold.ref = task.Ref
-		rec.flags |= flagMember
+		rec.flags |= flagWorkflow
 	}
 	m.setCold(rec, cold)
 	return m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)

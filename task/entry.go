@@ -48,7 +48,10 @@ const (
 
 // version returns the first byte of the encoded header, which says which optional fields it has.
 func (h Header) version() byte {
-	flag := byte(b2i(h.Jump != 0)) * jumpFlag
+	var flag byte
+	if h.Jump != 0 {
+		flag = jumpFlag
+	}
 	if h.Timeline != 0 {
 		return timelineVersion | flag
 	}
@@ -185,15 +188,15 @@ func CheckCommands(encoded []byte) error {
 	return nil
 }
 
-// readCommand decodes the first command in b, and returns it with the remaining bytes. carrier is
-// the opcode of the enclosing command, or 0.
-func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, error) {
+// readCommand decodes the first command in b, and returns it with the remaining bytes. enclosing is
+// the opcode of the command that wraps it, or 0.
+func readCommand(b []byte, spare *spareTasks, enclosing opcode) (Command, []byte, error) {
 	e, rest := splitCommand(b)
 	c := newCommand(e.op)
 	if c == nil {
 		return nil, nil, errCorrupt
 	}
-	return c, rest, e.decode(c, &reader{spare: spare, carrier: carrier})
+	return c, rest, e.decode(c, &reader{spare: spare, enclosing: enclosing})
 }
 
 // encodedCommand holds the parts of a command's encoding. op is 0 if the frames are malformed.
@@ -248,11 +251,11 @@ func (e *encodedCommand) decode(c Command, r *reader) error {
 	return r.done()
 }
 
-// command decodes the command that is nested in a wrapper, a Request or an Audited, whose opcode is
-// given. Each type of wrapper may occur only once in a nesting, which bounds the recursion on
-// corrupt input.
+// command decodes the command that is nested in a Request or an Audited. wrapper is the outer
+// command's opcode. Each type of wrapper may occur only once in a nesting, which bounds the
+// recursion on corrupt input.
 func (r *reader) command(wrapper opcode) Command {
-	if e, _ := splitCommand(r.b); e.op == wrapper || e.op == r.carrier {
+	if e, _ := splitCommand(r.b); e.op == wrapper || e.op == r.enclosing {
 		r.fail()
 		return nil
 	}

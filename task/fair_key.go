@@ -166,7 +166,7 @@ func (t *fairKey) isStored() bool {
 }
 
 func (m *Machine) touchFairKey(t *fairKey) {
-	m.dirty.keyed(KindTenant, t.stored)
+	m.dirty.markKey(KindTenant, t.stored)
 	m.fairKeys.hashes.changed(t)
 }
 
@@ -241,7 +241,7 @@ func (m *Machine) changeRunning(r *record, change int) {
 	f := m.keysOf(r)
 	q := m.queueOf(r)
 	if g := m.singletonFor(q, f.singleton); g != nil {
-		if r.flags&flagHolds != 0 {
+		if r.flags&flagHoldsKey != 0 {
 			g.holder = r.id
 		}
 		m.occupySingleton(g, change)

@@ -87,8 +87,8 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 		outcome.holdKey(m, rec)
 	}
 
-	// A full quota must not use up a task's attempts. If one has delayed this attempt, the failure
-	// becomes a snooze; see quota_delay.go.
+	// A full quota must not use up a task's attempts. If a quota has delayed this attempt, the
+	// failure becomes a snooze; see quota_delay.go.
 	if outcome.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(rec); wait > 0 {
 			outcome = &Outcome{
@@ -201,12 +201,12 @@ func (m *Machine) heldUnder(rec *record, token uint64) bool {
 	return rec.state == Running && m.tasks.extra(rec).token == token
 }
 
-// fail records a failed attempt. The task is retried after its backoff, which is at least minDelay,
-// or becomes a dead letter.
+// fail records a failed attempt. The task becomes a dead letter, or is retried after the longer of
+// its backoff and minDelay. A requested cancellation can shorten that delay.
 func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[rec.owner].worker
 	m.countFailure(rec)                    // against the session
-	m.failCanary(rec, canaryAttemptFailed) // against the bulk operations that use it as a trial
+	m.failCanary(rec, canaryAttemptFailed) // against the bulk operations that use it as a canary
 	m.leave(slot, rec)
 	m.clearLostLeases(rec)
 
@@ -232,7 +232,7 @@ func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDela
 	delay := max(m.backoff(rec, &cold, extra.failures), minDelay)
 	delay = m.delayWithinGrace(rec, delay) // leave time for a requested cancellation
 	m.setCold(rec, cold)
-	m.countInQueue(rec)
+	m.countQueueFailure(rec)
 
 	switch {
 	case cause == CausePermanent:
@@ -253,8 +253,8 @@ func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDela
 	}
 }
 
-// countInQueue counts a failed attempt in the totals of a task's queue, and in the activity.
-func (m *Machine) countInQueue(rec *record) {
+// countQueueFailure counts a failed attempt in its queue's totals and in the activity history.
+func (m *Machine) countQueueFailure(rec *record) {
 	queue := m.queueOf(rec)
 	queue.failures++
 	m.events.activity.Failed++
@@ -273,7 +273,7 @@ func (m *Machine) snooze(slot slot, rec *record, delay Duration) {
 	extra := m.tasks.extend(rec)
 	extra.attempt--
 	extra.at = after(m.now, m.delayWithinGrace(rec, delay))
-	m.noteDelay(rec)
+	m.noteDelayStart(rec) // in case the state time is set back
 	m.transit(slot, rec, Scheduled)
 }
 

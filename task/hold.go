@@ -165,7 +165,7 @@ func (t *holdTable) add(m *Machine, queue *queue, target HoldTarget) *hold {
 // touch marks a changed hold for saving and rehashing, and updates its position in the heap of holds
 // that have an end time.
 func (t *holdTable) touch(m *Machine, hold *hold) {
-	m.dirty.keyed(KindHold, hold.stored)
+	m.dirty.markKey(KindHold, hold.stored)
 	t.hashes.changed(hold)
 
 	hasEnd := hold.Until != 0

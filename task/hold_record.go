@@ -100,7 +100,7 @@ func (h *hold) hashNow(m *Machine) uint64 {
 	return hashOf(uint64(KindHold)<<56, m.scratch)
 }
 
-// appendRecord encodes the hold that has a key. It returns nil if there is none.
+// appendRecord encodes the hold with the given key. It returns nil if there is none.
 func (t *holdTable) appendRecord(b []byte, key uniqueKey) []byte {
 	if hold := t.byStored[key]; hold != nil {
 		return hold.append(b)

@@ -95,7 +95,7 @@ func (c *ImportTasks) apply(m *Machine) Result {
 	}
 	if some {
 		m.imports.count++
-		m.dirty.record(KindImport, 0)
+		m.dirty.markID(KindImport, 0)
 	}
 	return Result{Items: items}
 }
@@ -224,7 +224,7 @@ func (m *Machine) clearParentOutcome(id ID) {
 	m.parents.sum -= p.hash
 	m.releaseResult(p)
 	*p = parent{children: p.children}
-	m.dirty.record(KindParent, uint64(id))
+	m.dirty.markID(KindParent, uint64(id))
 }
 
 // setImportedState gives an imported task its first state.

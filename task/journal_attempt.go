@@ -63,7 +63,7 @@ func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
 	m.updateSummary(s, r, r.state)
 	m.countFailure(r)
 	m.failCanary(r, canaryAttemptFailed)
-	m.countInQueue(r)
+	m.countQueueFailure(r)
 	m.tallyStepFailure(r)
 	m.touchQueue(m.queueOf(r))
 }

@@ -120,7 +120,7 @@ func (c *Retry) needs(w *needWalk) {
 	}
 }
 
-func (c *Retry) apply(m *Machine) Result { return m.each(c.IDs, None, m.retryNow) }
+func (c *Retry) apply(m *Machine) Result { return m.applyToTasks(c.IDs, None, m.retryNow) }
 
 // retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps and waits continue: the handler suspends
 // on them again after it has run the steps.

@@ -51,9 +51,9 @@ func (c *Cancel) level() uint32 {
 
 func (c *Cancel) apply(m *Machine) Result {
 	if c.Grace <= 0 || m.level < LevelStepRules {
-		return m.each(c.IDs, Cancelled, m.cancel)
+		return m.applyToTasks(c.IDs, Cancelled, m.cancel)
 	}
-	return m.each(c.IDs, Cancelled, func(s slot, r *record) Code {
+	return m.applyToTasks(c.IDs, Cancelled, func(s slot, r *record) Code {
 		if r.state == DeadLetter && m.stepStateOf(r).cancel.Delivered != 0 {
 			return OK // a repeated request must not remove a failed compensation from the dead letters
 		}

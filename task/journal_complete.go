@@ -35,7 +35,7 @@ func (c *CompleteStep) needs(w *needWalk) {
 }
 
 func (c *CompleteStep) apply(m *Machine) Result {
-	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
+	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
 		switch {
 		case m.level < LevelStepRepairs || !validEntry(c.Name, c.Result):
 			return Invalid

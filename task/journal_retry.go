@@ -59,7 +59,7 @@ func (*Rewind) creates() creation   { return creation{} }
 func (c *Rewind) needs(w *needWalk) { w.change(&Correct{ID: c.ID, Retry: true}) }
 
 func (c *Rewind) apply(m *Machine) Result {
-	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
+	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
 		j := m.journalOf(r)
 		removed, from := j.repeated(c)
 		failure := j.failedChild(c)

@@ -51,13 +51,13 @@ type cachedValue struct {
 func (m *Machine) putValue(key valueKey, value []byte) {
 	m.values[key] = cachedValue{m.arena.put(value), len(value)}
 	m.resident += len(value)
-	m.dirty.keyed(KindJournalValue, key.stored())
+	m.dirty.markKey(KindJournalValue, key.stored())
 	m.dirty.bytes += recordOverhead + len(value)
 }
 
 func (m *Machine) deleteValue(key valueKey) {
 	m.uncacheValue(key)
-	m.dirty.keyed(KindJournalValue, key.stored())
+	m.dirty.markKey(KindJournalValue, key.stored())
 }
 
 // deleteValues deletes the values of a task that leaves memory.

@@ -104,7 +104,7 @@ func (m *Machine) grant(slot slot, rec *record, owner uint32) {
 		extra.at = after(m.now, Duration(timeout)*millisecond)
 	}
 	if rec.flags&flagOrdered != 0 {
-		rec.flags |= flagHolds // it keeps its singleton key between attempts
+		rec.flags |= flagHoldsKey // it keeps its singleton key between attempts
 	}
 	m.transit(slot, rec, Running)
 

@@ -132,8 +132,9 @@ func (m *Machine) bestLane(session *session, queue *queue) (uint32, bool) {
 			return lane, true // without aging, no lower priority can win
 		}
 
-		// A priority competes with the longer of its two waits. Otherwise a steady supply of young
-		// begun tasks would keep it from aging, however long its other tasks had waited.
+		// A priority's age is that of its first begun task or its first other task, whichever is
+		// greater. Otherwise a steady supply of young begun tasks would keep it from aging, however
+		// long its other tasks had waited.
 		age := max(m.ageOfFirst(queue, begun), m.ageOfFirst(queue, other))
 		if best == 0 || age > bestAge {
 			best = lane
@@ -241,8 +242,8 @@ func (q *queue) freeSlots() uint64 {
 }
 
 // pendingFor counts the tasks that are eligible for the session now. All isolated tasks together
-// count as at most one, because a session runs only one at a time. Once the count reaches the value
-// enough, the remaining queues of a pattern are skipped.
+// count as at most one, because a session runs only one at a time. Once count >= enough, the
+// remaining queues of a pattern are skipped.
 func (m *Machine) pendingFor(session *session, enough uint64) (count uint64) {
 	if m.suspended() || session.draining {
 		return 0

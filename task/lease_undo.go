@@ -24,7 +24,7 @@ type beforeLease struct {
 	started  Time
 	expires  Time
 	basis    runBasis
-	holds    bool // flagHolds
+	holds    bool // flagHoldsKey
 	reserved bool // for the worker of its sticky key
 }
 
@@ -68,7 +68,7 @@ func (m *Machine) prepareUndo(rec *record) {
 		started:  extra.started,
 		expires:  extra.expires,
 		basis:    extra.basis,
-		holds:    rec.flags&flagHolds != 0,
+		holds:    rec.flags&flagHoldsKey != 0,
 		reserved: extra.at != 0,
 	})
 }

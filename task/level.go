@@ -197,10 +197,11 @@ const (
 const (
 	level7 uint32 = 7
 
-	// LevelRun introduces JournalWrite.Run, the interruption of running steps, and the keys of dead
-	// letters.
+	// LevelRun introduces JournalWrite.Run and the interruption of running steps. A dead letter
+	// with a journal still receives the messages for its unique key; see keepKey.
 	LevelRun = level7
-	// LevelQuotaDelays: a quota makes no tick, callback or attempt fail. It introduces NoteDelay.
+	// LevelQuotaDelays: a full quota delays a tick, callback or attempt instead of failing it. It
+	// introduces NoteDelay.
 	LevelQuotaDelays = level7
 	// LevelRestoreKeepsQuotas: a cluster's quotas replace those of a backup that have the same
 	// patterns.
@@ -250,8 +251,8 @@ const (
 	LevelClockIDs = level9
 	// LevelHolds enables holds and the limits of individual fair keys.
 	LevelHolds uint32 = protocol.LevelHolds
-	// levelIsolation: a task's first death isolates it only if the next one would quarantine it.
-	// Below it, every death isolates a task, and a single lost lease has no effect. It also
+	// levelIsolation: a task's first worker death isolates it only if the next one would quarantine
+	// it. Below it, every death isolates a task, and a single lost lease has no effect. It also
 	// introduces Effects.Quarantined.
 	levelIsolation = level9
 	// LevelStepRepairs: a retry ends the backoffs of steps, and a canary counts their failures. It
@@ -293,13 +294,13 @@ const (
 	// levelAttemptsLeft: a lease and the result of a journal write report how many attempts may
 	// still fail.
 	levelAttemptsLeft = level10
-	// levelRepeatedSaves: a save that gets no further than the stored one restarts no count of
-	// worker deaths or lost leases.
+	// levelRepeatedSaves: a save whose SaveNumber does not exceed the stored one does not reset the
+	// task's counts of worker deaths and lost leases.
 	levelRepeatedSaves = level10
 	// levelDeadLetterRetention introduces QueueSettings.DeadLetterRetention; see
 	// dead_letter_expiry.go.
 	levelDeadLetterRetention = level10
-	// levelAcknowledgedRuns: an acknowledgement records the runs that are being retried.
+	// levelAcknowledgedRuns: acknowledging a schedule records the runs that are being retried.
 	levelAcknowledgedRuns = level10
 	// levelCallbackCopies: the task that repeats a finished callback names the same batch.
 	levelCallbackCopies = level10
@@ -327,18 +328,19 @@ const (
 	levelFairTime uint32 = protocol.LevelFairTime
 	// levelBegunFirst introduces QueueSettings.BegunFirst; see begun_first.go.
 	levelBegunFirst uint32 = protocol.LevelBegunFirst
-	// levelMixedStreaks: a failure streak counts backfills, and ignores the successes of runs and a
-	// lone straggler; see failure_streak.go.
+	// levelMixedStreaks: a failure streak counts backfills, and a successful run of a schedule does
+	// not end it. A single task that was already failing before the last success is not a streak;
+	// see failure_streak.go.
 	levelMixedStreaks = level11
-	// LevelWarningAlerts: an alert can have the condition on queue warnings, which an earlier
-	// leader would drop.
+	// LevelWarningAlerts: an alert can fire on queue warnings. A leader on an older version would
+	// drop that condition.
 	LevelWarningAlerts = level11
 	// levelManyKinds: a session can name more than fewKinds kinds.
 	levelManyKinds = level11
 	// levelTriggerKeepsRun: a trigger replaces an outdated run only if no worker takes its kind.
 	levelTriggerKeepsRun = level11
 	// levelExpiredReportsYield: the failure task of an expired task has priority 0 if it stays in a
-	// queue with a rate.
+	// rate-limited queue.
 	levelExpiredReportsYield = level11
 	// levelCarriedKeys: a moved or imported task keeps holding its ordered key; see
 	// singleton_carry.go. It introduces ImportedTask.Started.

@@ -44,8 +44,9 @@ func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 	return Result{}
 }
 
-// admit refuses an entry that raises the feature level above the supported level, before any of its commands is applied.
-func (m *Machine) admit(cs []Command) error {
+// admitLevels refuses an entry that raises the feature level above the supported level, before any
+// of its commands is applied.
+func (m *Machine) admitLevels(cs []Command) error {
 	for _, c := range cs {
 		if c, ok := Inner(c).(*RaiseFeatureLevel); ok {
 			if err := m.admitLevel(c.Level); err != nil {

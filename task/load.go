@@ -132,7 +132,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 			}
 			l.repair.note("task %v was in workflow %v, which is lost", id, c.workflow)
 			c.workflow, c.ref = 0, ""
-			r.flags &^= flagMember
+			r.flags &^= flagWorkflow
 			m.setCold(r, c)
 			changed = true
 		}
@@ -183,7 +183,7 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 			m.keptKeys[uniqueKey(key)] = r.id
 		}
 	}
-	if r.flags&flagHolds != 0 {
+	if r.flags&flagHoldsKey != 0 {
 		g := m.singletonFor(m.queueOf(r), m.keysOf(r).singleton)
 		if g == nil || g.holder != 0 {
 			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)

@@ -32,7 +32,7 @@ func (c *NoteArchived) apply(m *Machine) Result {
 		return Result{Code: Invalid}
 	}
 	m.archived = Archived{Index: c.Index, At: m.now}
-	m.dirty.record(KindArchived, archivedID)
+	m.dirty.markID(KindArchived, archivedID)
 	return Result{}
 }
 
@@ -40,7 +40,7 @@ func (c *NoteArchived) apply(m *Machine) Result {
 func (m *Machine) forgetArchived() {
 	if m.archived.Index != 0 {
 		m.archived = Archived{}
-		m.dirty.record(KindArchived, archivedID)
+		m.dirty.markID(KindArchived, archivedID)
 	}
 }
 

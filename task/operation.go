@@ -29,7 +29,7 @@ func (m *Machine) touchOperation(o *operation) {
 	m.operations.hashes.changed(o)
 	if !o.dirty {
 		o.dirty = true
-		m.dirty.record(KindOperation, uint64(o.ID))
+		m.dirty.markID(KindOperation, uint64(o.ID))
 	}
 }
 
@@ -330,7 +330,7 @@ func (m *Machine) armOperationRemoval(o *operation) {
 func (m *Machine) dropOperation(o *operation) {
 	m.operations.hashes.drop(o)
 	delete(m.operations.all, o.ID)
-	m.dirty.record(KindOperation, uint64(o.ID))
+	m.dirty.markID(KindOperation, uint64(o.ID))
 }
 
 // operationAlarm drops an operation whose retention has ended, and reports whether it did.

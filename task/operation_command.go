@@ -2,8 +2,8 @@ package task
 
 import "slices"
 
-// This file declares bulk operations, their commands and the encoding of those commands in the log.
-// operation.go applies them.
+// This file declares bulk operations and their commands. operation.go applies the commands, and
+// operation_encode.go encodes them.
 //
 // A bulk operation cancels, retries or deletes all tasks that match a selection. There may be too
 // many for one log entry, so it proceeds in steps:
@@ -159,9 +159,9 @@ func (p *OperationPlan) Finished() bool { return len(p.States) > 0 && p.States[0
 // above those of all its tasks. A cursor is a bound, so it stays valid if the task at that position
 // is deleted.
 //
-// Invariant: the cursor of an operation moves only in the StepOperation that changes the tasks that
-// it passes, and only if the step's From equals it. A step that is proposed twice, as after a
-// change of leader, therefore changes its tasks once.
+// Invariant: a StepOperation changes its tasks and advances the cursor atomically, and only if its
+// From equals the cursor. A step that is proposed twice, as after a change of leader, therefore
+// changes its tasks once.
 type OperationCursor struct {
 	// A is the ID of the last live task that was visited, or the number of the queue whose finished
 	// tasks are being visited.
@@ -173,8 +173,8 @@ type OperationCursor struct {
 
 // cursorBackwards is the value of B when live tasks are visited from newest to oldest.
 // Cancellations and deletions use this order to remove a task before its parents, so that the task
-// neither dies nor starts because a parent was removed first. Retries go forwards, so that a task
-// waits for the parents that were retried before it.
+// neither becomes a dead letter nor starts because a parent was removed first. Retries go forwards,
+// so that a task waits for the parents that were retried before it.
 const cursorBackwards = 1
 
 // Backwards reports whether a cursor over live tasks goes from the newest to the oldest.
@@ -315,115 +315,4 @@ func (o *Operation) StageLeft() int {
 		return min(limit-len(o.Canary), MaxOperationStep)
 	}
 	return MaxOperationStep
-}
-
-// append encodes the plan's fields in the order of their declaration. StartOperation and the
-// operation's record in the state file share this format.
-func (p *OperationPlan) append(b []byte) []byte {
-	b = append(b, byte(p.Action))
-	b = appendBytes(b, p.Queue)
-	b = appendBytes(b, p.Kind)
-	b = appendUint(b, uint64(len(p.States)))
-	for _, s := range p.States {
-		b = append(b, byte(s))
-	}
-	b = appendBytes(b, p.Filter)
-	b = appendBytes(b, p.Name)
-	b = appendUint(b, p.Expected)
-	b = appendUint(b, uint64(p.Rate))
-	b = appendInt(b, p.CanaryWait)
-	return appendUint(b, uint64(p.CanaryFailures))
-}
-
-// read decodes the output of append. OperationPlan.check validates the result.
-func (p *OperationPlan) read(r *reader) {
-	p.Action = OperationAction(r.byteMax(byte(operationActionCount - 1)))
-	p.Queue = r.string()
-	p.Kind = r.string()
-	p.States = make([]State, r.uintMax(uint64(stateCount)))
-	for i := range p.States {
-		p.States[i] = State(r.byteMax(byte(stateCount - 1)))
-	}
-	p.Filter = r.string()
-	p.Name = r.string()
-	p.Expected = r.uint()
-	p.Rate = r.uint32()
-	p.CanaryWait = r.int()
-	p.CanaryFailures = r.uint16()
-}
-
-func (c OperationCursor) append(b []byte) []byte {
-	b = appendUint(b, c.A)
-	return appendUint(b, c.B)
-}
-
-// operationCursor decodes the output of OperationCursor.append.
-func (r *reader) operationCursor() OperationCursor {
-	return OperationCursor{
-		A: r.uint(),
-		B: r.uint(),
-	}
-}
-
-// encode writes the plan, and then Team unless it is empty.
-func (c *StartOperation) encode(b []byte) []byte {
-	b = c.Plan.append(b)
-	return appendOwner(b, string(c.Team))
-}
-
-func (c *StartOperation) decode(r *reader) {
-	c.Plan.read(r)
-	c.Team = Team(r.owner())
-}
-
-// encode writes Queue and Sequence only for finished tasks, because an ID locates a live task.
-func (c *StepOperation) encode(b []byte) []byte {
-	b = appendUint(b, uint64(c.ID))
-	b = c.From.append(b)
-	b = c.To.append(b)
-	b = appendUint(b, c.Visited)
-	b = appendUint(b, uint64(len(c.Tasks)))
-	for _, t := range c.Tasks {
-		b = appendUint(b, uint64(t.ID))
-		b = append(b, byte(t.State))
-		if t.State.Finished() {
-			b = appendUint(b, uint64(t.Queue))
-			b = appendUint(b, t.Sequence)
-		}
-	}
-	b = appendIDs(b, c.Failed)
-	return appendBool(b, c.End)
-}
-
-// minOperationTask is the smallest encoding of an OperationTask: one byte each for ID and State. It
-// bounds the allocation that a corrupt count can cause.
-const minOperationTask = 2
-
-func (c *StepOperation) decode(r *reader) {
-	c.ID = ID(r.uint())
-	c.From = r.operationCursor()
-	c.To = r.operationCursor()
-	c.Visited = r.uint()
-	c.Tasks = make([]OperationTask, r.countOf(minOperationTask))
-	for i := range c.Tasks {
-		t := &c.Tasks[i]
-		t.ID = ID(r.uint())
-		t.State = State(r.byteMax(byte(stateCount - 1)))
-		if t.State.Finished() {
-			t.Queue = r.uint32()
-			t.Sequence = r.uint()
-		}
-	}
-	c.Failed = r.ids()
-	c.End = r.bool()
-}
-
-func (c *AbortOperation) encode(b []byte) []byte {
-	b = appendUint(b, uint64(c.ID))
-	return appendBytes(b, c.Why)
-}
-
-func (c *AbortOperation) decode(r *reader) {
-	c.ID = ID(r.uint())
-	c.Why = r.string()
 }

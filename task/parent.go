@@ -73,7 +73,7 @@ func (m *Machine) releaseParentRefs(r *record) {
 		}
 		if p.ended {
 			m.parents.sum -= p.hash
-			m.dirty.record(KindParent, uint64(e.Parent))
+			m.dirty.markID(KindParent, uint64(e.Parent))
 		}
 		m.releaseResult(p)
 		delete(m.parents.byID, e.Parent)
@@ -102,7 +102,7 @@ func (m *Machine) keepOutcome(id ID, state State, name string, result []byte) {
 	}
 	m.rehashParent(id, p)
 	if !m.loading {
-		m.dirty.record(KindParent, uint64(id))
+		m.dirty.markID(KindParent, uint64(id))
 		m.dirty.bytes += recordOverhead + len(result)
 	}
 }

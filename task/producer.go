@@ -68,7 +68,7 @@ func (m *Machine) touchProducer(p *producer) {
 	}
 	if !p.dirty {
 		p.dirty = true
-		m.dirty.record(KindProducer, p.id)
+		m.dirty.markID(KindProducer, p.id)
 	}
 }
 
@@ -133,7 +133,7 @@ func (m *Machine) dropProducer(p *producer) {
 	delete(m.producers, p.id)
 	m.producersByUse.remove(&p.eviction)
 	m.producerOwners.remove(p)
-	m.dirty.record(KindProducer, p.id)
+	m.dirty.markID(KindProducer, p.id)
 }
 
 // appendItems encodes the items of a recorded response. A run of consecutive IDs, which is the usual result of an enqueue, takes a few

@@ -95,7 +95,7 @@ func (m *Machine) touchQueue(q *queue) {
 	m.idle.add(q.number)
 	if !q.dirty {
 		q.dirty = true
-		m.dirty.record(KindQueue, uint64(q.number))
+		m.dirty.markID(KindQueue, uint64(q.number))
 	}
 }
 

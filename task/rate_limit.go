@@ -159,6 +159,6 @@ func (m *Machine) resumeLimits() {
 	for q := range m.allQueues() {
 		m.limitQueue(q)
 	}
-	m.endAnnounced()
+	m.clearAnnounced()
 	m.effects = Effects{}
 }

@@ -87,7 +87,7 @@ func (r *record) holdings() (held byte) {
 	if r.flags&flagUnique != 0 {
 		held |= holdsUnique
 	}
-	if r.flags&flagHolds != 0 {
+	if r.flags&flagHoldsKey != 0 {
 		held |= holdsSingleton
 	}
 	return held
@@ -190,7 +190,7 @@ func readTask(b []byte) (storedTask, error) {
 		r.fail()
 	}
 	if held&holdsSingleton != 0 {
-		t.flags |= flagHolds
+		t.flags |= flagHoldsKey
 		if !c.ordered || t.state == DeadLetter {
 			r.fail()
 		}
@@ -270,7 +270,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	if err := r.done(); err != nil {
 		return Task{}, err
 	}
-	c.clone()
+	c.detach()
 	t.setCold(&c)
 	t.keepJournal(&c)
 	return t, nil
@@ -699,7 +699,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	}
 	var c cold
 	c.read(&reader{b: s.cold})
-	c.clone()
+	c.detach()
 	t.setCold(&c)
 	t.keepJournal(&c)
 	t.setTimes(s.state, s.at)

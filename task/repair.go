@@ -233,7 +233,7 @@ func (l *Loader) repairQueues() {
 // cleared the marks left by loading.
 func (d *repair) finish(m *Machine) {
 	for _, r := range d.records {
-		m.dirty.record(r.Kind, binary.BigEndian.Uint64(r.Key))
+		m.dirty.markID(r.Kind, binary.BigEndian.Uint64(r.Key))
 	}
 	for _, s := range d.tasks {
 		m.touch(s, m.tasks.at(s))
@@ -255,7 +255,7 @@ func (d *repair) finish(m *Machine) {
 		}
 		return true
 	})
-	m.endAnnounced()
+	m.clearAnnounced()
 	for t := range m.fairKeys.each {
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // the fair key's tasks are lost
 			t.turn, t.used = 0, 0

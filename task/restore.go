@@ -60,7 +60,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	(&RaiseFeatureLevel{Level: level}).apply(m)
 	m.raiseCounters(r.Counters, r.Now)
 	m.imports.count = m.timeline.ID << timelineImports
-	m.dirty.record(KindImport, 0)
+	m.dirty.markID(KindImport, 0)
 	for _, p := range m.producers { // map order does not matter, because all are dropped
 		m.dropProducer(p)
 	}
@@ -71,7 +71,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	m.forgetArchived()
 	m.suspend(m.now, r.Why)
 	m.markRestore()
-	m.endAnnounced()
+	m.clearAnnounced()
 	m.effects = Effects{}
 	return nil
 }

@@ -118,14 +118,14 @@ func (m *Machine) touchSchedule(s *schedule) {
 	m.meter.noteItem(KindSchedule, uint64(s.id))
 	if !s.dirty {
 		s.dirty = true
-		m.dirty.record(KindScheduleState, uint64(s.id))
+		m.dirty.markID(KindScheduleState, uint64(s.id))
 		m.dirty.bytes += recordOverhead + len(s.runs.ended)*runFootprint + len(s.notes.Pause.Reason) + len(s.notes.Acknowledgement.Reason)
 	}
 }
 
 // touchDefinition marks a schedule's definition and state for saving and rehashing.
 func (m *Machine) touchDefinition(s *schedule) {
-	m.dirty.record(KindSchedule, uint64(s.id))
+	m.dirty.markID(KindSchedule, uint64(s.id))
 	m.dirty.bytes += recordOverhead + s.size()
 	s.definitionHash = 0
 	m.meter.dropItem(itemKey{KindSchedule, uint64(s.id)}) // its queues may have changed
@@ -267,8 +267,8 @@ func (c *DeleteSchedule) apply(m *Machine) Result {
 	m.schedules.bytes -= s.size()
 	m.schedules.ledgerBlocks -= len(s.ledger.blocks)
 	m.schedules.runs -= len(s.runs.ended)
-	m.dirty.record(KindSchedule, uint64(s.id))
-	m.dirty.record(KindScheduleState, uint64(s.id))
+	m.dirty.markID(KindSchedule, uint64(s.id))
+	m.dirty.markID(KindScheduleState, uint64(s.id))
 	for i := range s.ledger.blocks {
 		m.dirty.ledger(s.id, s.ledger.blocks[i].first)
 	}

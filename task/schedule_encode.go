@@ -17,9 +17,9 @@ import (
 //	optional       Dialect; MaxRuns and MaxFailures; Deadline (each only if its bit is set)
 //
 // Several fields were added after their command was released. Each is announced by an unused bit of
-// an older field, so a command that does not set it keeps the bytes that older versions can read.
-// The constants named Level say from which feature level (level.go) a field may be set. New fields
-// use tags instead; see tail.go.
+// an older field, so a command that does not set it keeps the bytes that older versions can read. A
+// field may be set only from the feature level that introduces it (level.go). New fields use tags
+// instead; see tail.go.
 
 // append encodes the fields that every spec has. appendTerms adds the optional Dialect.
 func (s *ScheduleSpec) append(b []byte) []byte {
@@ -203,8 +203,8 @@ func (c *TriggerSchedule) decode(r *reader) {
 	r.b = r.b[size:]
 }
 
-// offsetFollows is set in a number of at most 32 bits if a ZoneOffset, the offset of the schedule's
-// time zone from UTC, follows it.
+// offsetFollows is a flag that is added to a 32-bit number. It means that the number is followed by
+// a ZoneOffset, the offset of the schedule's time zone from UTC.
 const offsetFollows = 1 << 32
 
 // appendWithOffset encodes n, and then offset unless it is 0. n must be below offsetFollows.
@@ -319,8 +319,8 @@ func (c *BackfillSchedule) decode(r *reader) {
 // Nominal, Next, Due and Missed. It bounds the allocation that a corrupt count can cause.
 const minScheduleTick = 6
 
-// encode writes the list of ticks. If any tick is OverQuota, that flag of each tick follows the
-// list.
+// encode writes the list of ticks. If any tick is OverQuota, the list is followed by the OverQuota
+// flag of every tick.
 func (c *FireSchedules) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Ticks)))
 	for i := range c.Ticks {

@@ -103,7 +103,7 @@ func ledgerKey(id ID, first uint64) (key uniqueKey) {
 }
 
 func (d *dirtySet) ledger(id ID, first uint64) {
-	d.keyed(KindScheduleLedger, ledgerKey(id, first))
+	d.markKey(KindScheduleLedger, ledgerKey(id, first))
 }
 
 // appendSchedule encodes a schedule's definition or state, depending on k. It returns nil if the schedule was deleted.

@@ -34,7 +34,7 @@ func (m *Machine) leaveBatchRun(b *batch) {
 // leaveOtherRuns is leaveBatchRun for the batches that leaveSchedule overlooks: those that a task has joined by its unique key, and
 // the batch of a workflow's task.
 func (m *Machine) leaveOtherRuns(r *record) {
-	if r.flags&(flagJoined|flagMember) == 0 || m.level < levelGrownRuns {
+	if r.flags&(flagJoined|flagWorkflow) == 0 || m.level < levelGrownRuns {
 		return
 	}
 	m.leaveBatchRun(m.batches.byID[m.batchOf(r)])

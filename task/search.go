@@ -472,7 +472,7 @@ func (p *Portion) Task(i int) Task {
 	if b := t.coldBytes(); b != nil {
 		var c cold
 		c.decode(b)
-		c.clone()
+		c.detach()
 		out.fill(&c)
 		out.Unreceived = c.journal.unreceived()
 	}

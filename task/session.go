@@ -200,7 +200,7 @@ func (c *OpenSession) apply(m *Machine) Result {
 func (m *Machine) touchSession(s *session) {
 	if !s.dirty {
 		s.dirty = true
-		m.dirty.record(KindSession, s.id)
+		m.dirty.markID(KindSession, s.id)
 	}
 }
 
@@ -294,7 +294,7 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	m.patterns.release(s)
 	m.sessions.remove(s)
 	m.meter.noteItem(KindSession, s.id)
-	m.dirty.record(KindSession, s.id)
+	m.dirty.markID(KindSession, s.id)
 	m.effects.Closed = append(m.effects.Closed, s.id)
 }
 

@@ -171,8 +171,8 @@ const (
 	flagScheduled
 	// flagParents means that the task is registered with its parents in Machine.parents.
 	flagParents
-	// flagMember means that the task is in a workflow.
-	flagMember
+	// flagWorkflow means that the task is in a workflow.
+	flagWorkflow
 	// flagBatch means that the task is in a batch, whose ID is its first cold field.
 	flagBatch
 	// flagRanked means that the task's rank differs from its ID.
@@ -181,8 +181,8 @@ const (
 	flagJoined
 	// flagOrdered means that the task runs in enqueue order within its singleton key.
 	flagOrdered
-	// flagHolds means that the task is ordered and has started, so it holds its singleton key until it ends.
-	flagHolds
+	// flagHoldsKey means that the task is ordered and has started, so it holds its singleton key until it ends.
+	flagHoldsKey
 	// flagErrors means that the task has recorded errors.
 	flagErrors
 	// flagJournal means that the task has a journal, which is its last cold field.

@@ -43,7 +43,7 @@ func (m *Machine) recordSticky(q *queue, name string, s *session, token uint64) 
 	key := makeUniqueKey(q.number, name)
 	m.dropSticky(key)
 	m.enterSticky(key, stickyKey{s.id, token}, s)
-	m.dirty.keyed(KindSticky, key)
+	m.dirty.markKey(KindSticky, key)
 	for s.stickyCount > maxSticky {
 		oldest := s.stickyUses[0]
 		s.stickyUses = s.stickyUses[1:]
@@ -71,7 +71,7 @@ func (m *Machine) dropSticky(key uniqueKey) {
 	}
 	delete(m.sticky.byKey, key)
 	m.sticky.sum -= e.hash(key)
-	m.dirty.keyed(KindSticky, key)
+	m.dirty.markKey(KindSticky, key)
 	if s, ok := m.sessions.get(e.session); ok {
 		s.stickyCount--
 	}

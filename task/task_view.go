@@ -31,7 +31,7 @@ type Task struct {
 
 	// Times. A time that does not apply is 0.
 	EnqueuedAt Time
-	RunAt      Time // of a scheduled task
+	RunAt      Time // of a scheduled or blocked task
 	ExpiresAt  Time // when its TTL ends, or 0
 	StartedAt  Time // of the last lease
 	FinishedAt Time // of a finished task or dead letter
@@ -56,7 +56,7 @@ type Task struct {
 
 	// Its dependencies and its origin.
 	DependsOn       []ID   // parents that it still waits for, or waited for
-	Parents         []Edge // all its dependencies; kept from feature level 3 on
+	Parents         []Edge // all its dependencies; requires LevelFeatures
 	OnParentFailure ParentFailure
 	Workflow        ID     // 0 if it is in no workflow
 	Ref             string // its name in the workflow
@@ -85,10 +85,11 @@ type Task struct {
 	OriginQueue     string // queue to which a retry returns a dead letter, if it is not Queue
 	SpawnedBy       ID     // the task whose child it is, or 0
 
-	// Journal summarizes its durable steps, which the remaining fields also describe. It has no
-	// entries unless the caller adds them; see Machine.Journal and ReadJournal.
+	// Journal summarizes the task's durable steps. It has no entries unless the caller adds them;
+	// see Machine.Journal and ReadJournal.
 	Journal JournalPage
 
+	// The state of its durable steps.
 	KeyPrefix       string       // the start of its steps' idempotency keys, if that is not its ID
 	AttemptBaseline uint16       // the attempts before its last progress; see LastAttempt
 	Cancellation    Cancellation // the state of a graceful cancellation
@@ -137,7 +138,7 @@ func (m *Machine) view(r *record) Task {
 	}
 	if r.cold != 0 {
 		c := m.coldOf(r)
-		c.clone()
+		c.detach()
 		t.fill(&c)
 		t.Unreceived = c.journal.unreceived()
 	}

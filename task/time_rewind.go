@@ -163,7 +163,7 @@ func (c *RewindTime) apply(m *Machine) Result {
 	m.expiry.rewind(s.to)
 	if m.archived.Index != 0 {
 		m.archived.At = s.past(m.archived.At)
-		m.dirty.record(KindArchived, archivedID)
+		m.dirty.markID(KindArchived, archivedID)
 	}
 	if t := m.events.tally; t != nil {
 		t.stepEnd, t.SinceTime = 0, min(t.SinceTime, s.to)

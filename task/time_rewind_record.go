@@ -81,7 +81,7 @@ func (m *Machine) rewindWindow(key uniqueKey) {
 	e := m.unique[key]
 	e.until = m.timeRewind.deadline(e.until)
 	m.unique[key] = e
-	m.dirty.unique(key)
+	m.dirty.markUnique(key)
 	m.dirty.bytes += recordOverhead
 	m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: key})
 }
@@ -97,7 +97,7 @@ func (m *Machine) rewindProducer(p *producer) {
 	p.lastUsed = m.timeRewind.past(p.lastUsed)
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
 	m.producerOwners.put(p)
-	m.dirty.record(KindProducer, p.id)
+	m.dirty.markID(KindProducer, p.id)
 	m.dirty.bytes += p.size()
 	m.budget -= p.size() / rewindBytes
 	m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: p.id})
@@ -116,7 +116,7 @@ func (m *Machine) rewindRequests() bool {
 			at = max(at, l.entries.at(i-1).at)
 		}
 		if at != e.at && sequence < l.saved {
-			m.dirty.record(KindRequest, sequence)
+			m.dirty.markID(KindRequest, sequence)
 			m.dirty.bytes += e.size()
 		}
 		e.at, w.cursor = at, numberKey(sequence)

@@ -30,12 +30,12 @@ func (m *Machine) noteBasis(r *record, delay Duration, delayed runBasis) {
 		delayed = basisAbsolute
 	}
 	if m.tasks.extend(r).basis = delayed; delayed == basisLater {
-		m.noteDelay(r)
+		m.noteDelayStart(r)
 	}
 }
 
-// noteDelay records that a task's run time is a delay from now.
-func (m *Machine) noteDelay(r *record) {
+// noteDelayStart records that a task's run time is a delay from now.
+func (m *Machine) noteDelayStart(r *record) {
 	if m.level >= LevelJumps {
 		x := m.tasks.extend(r)
 		x.basis, x.ready = basisReady, m.now

@@ -67,14 +67,14 @@ func (m *Machine) beforeTransition(slot slot, rec *record, from, to State) {
 
 	// Purging a queue and notifying the children of an ended task can span several log entries. A
 	// task's rank tells whether it was already waiting when they began. A task that starts waiting
-	// again gets a new rank, so that those in progress skip it.
+	// again gets a new rank, so that a purge or notification in progress skips it.
 	if m.needsNewRank(rec, from, to) {
 		blockedAgain := from == DeadLetter && to == Blocked
 		m.rerank(rec, blockedAgain)
 	}
 
-	// A member is a task of a workflow, which counts its tasks by state.
-	if rec.flags&flagMember != 0 {
+	// A workflow counts its tasks by state.
+	if rec.flags&flagWorkflow != 0 {
 		m.countMember(rec, from, to)
 	}
 	if to == None {
@@ -282,9 +282,9 @@ func (m *Machine) announce(queue *queue) {
 	}
 }
 
-// endAnnounced clears the announced flags at the end of an entry. The entry may have deleted an
+// clearAnnounced clears the announced flags at the end of an entry. The entry may have deleted an
 // announced queue.
-func (m *Machine) endAnnounced() {
+func (m *Machine) clearAnnounced() {
 	for _, name := range m.effects.Ready {
 		if queue := m.queueNames[name]; queue != nil {
 			queue.announced = false
@@ -304,7 +304,7 @@ func (m *Machine) placeFirst(rec *record) {
 // priority. A task that holds an ordered singleton key goes to the front instead, because it blocks
 // the key's other tasks.
 func (m *Machine) placeLast(rec *record) {
-	holdsKey := rec.flags&flagHolds != 0
+	holdsKey := rec.flags&flagHoldsKey != 0
 
 	// A new task is ready from its enqueue time, and a pending one keeps its ready time.
 	becomesReady := rec.state != None && rec.state != Pending

@@ -97,7 +97,7 @@ func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 		m.meterWindow(key, q.name)
 	}
 	if !m.loading {
-		m.dirty.unique(key)
+		m.dirty.markUnique(key)
 	}
 }
 
@@ -128,7 +128,7 @@ func (m *Machine) releaseUnique(r *record) {
 	if e.holder != r.id {
 		return
 	}
-	m.dirty.unique(key)
+	m.dirty.markUnique(key)
 	if e.until <= m.now {
 		m.dropKey(key)
 	}
@@ -174,7 +174,7 @@ func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 		return false
 	}
 	m.dropKey(key)
-	m.dirty.unique(key)
+	m.dirty.markUnique(key)
 	return true
 }
 

@@ -34,10 +34,10 @@ func appendBool(b []byte, v bool) []byte {
 //
 // Decoded strings and byte slices alias the input. A caller that retains one must clone it.
 type reader struct {
-	b       []byte
-	bad     bool
-	carrier opcode      // opcode of the enclosing command, or 0
-	spare   *spareTasks // may be nil
+	b         []byte
+	bad       bool
+	enclosing opcode      // opcode of the enclosing command, or 0
+	spare     *spareTasks // may be nil
 }
 
 // fail marks the input as corrupt and discards the rest, which ends every loop over it. It is one

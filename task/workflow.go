@@ -69,14 +69,14 @@ func (m *Machine) workflowsFull() bool {
 
 // touchWorkflow marks a workflow for saving and rehashing.
 func (m *Machine) touchWorkflow(w *workflow) {
-	m.dirty.record(KindWorkflow, uint64(w.id))
+	m.dirty.markID(KindWorkflow, uint64(w.id))
 	m.workflows.hashes.changed(w)
 	m.meter.noteItem(KindWorkflow, uint64(w.id))
 }
 
 // membership returns a task's workflow and its name there, or 0 if it is in no workflow. The name aliases the arena.
 func (m *Machine) membership(r *record) (ID, string) {
-	if r.flags&flagMember == 0 {
+	if r.flags&flagWorkflow == 0 {
 		return 0, ""
 	}
 	c := m.coldOf(r)
@@ -119,7 +119,7 @@ func (m *Machine) dropWorkflow(w *workflow) {
 	t.finished.remove(&w.eviction)
 	t.size -= w.size()
 	t.hashes.drop(w)
-	m.dirty.record(KindWorkflow, uint64(w.id))
+	m.dirty.markID(KindWorkflow, uint64(w.id))
 }
 
 func (*CancelWorkflow) opcode() opcode    { return opCancelWorkflow }
@@ -157,7 +157,7 @@ func (m *Machine) stepWorkflowCancel() bool {
 		}
 		w.cursor--
 		s := m.index.get(w.cursor)
-		if s == 0 || m.tasks.at(s).state == DeadLetter || m.tasks.at(s).flags&flagMember == 0 { // an imported task is no longer a member
+		if s == 0 || m.tasks.at(s).state == DeadLetter || m.tasks.at(s).flags&flagWorkflow == 0 { // an imported task is no longer a member
 			continue
 		}
 		m.budget--
@@ -239,7 +239,7 @@ func (m *Machine) enroll(r *record, c *cold) bool {
 	if c.workflow == 0 {
 		return true
 	}
-	r.flags |= flagMember
+	r.flags |= flagWorkflow
 	w := m.workflows.byID[c.workflow]
 	if w == nil || r.id < w.id || r.id >= w.id+ID(w.members) {
 		return false
