@@ -87,8 +87,8 @@ func (c *SetKeyLimits) growth(m *Machine) (queueName string, bytes int) {
 	return c.Queue, bytes
 }
 
-// controls yields the memory that a command would add to the quotas of its queue.
-func (w *needWalk) controls(command control, kind NeedKind) {
+// chargeControl yields the memory that a command would add to the quotas of its queue.
+func (w *needWalk) chargeControl(command control, kind NeedKind) {
 	queue, bytes := command.growth(w.m)
 	need := w.ofQueue(queue)
 	need.Kind = kind

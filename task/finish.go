@@ -83,8 +83,8 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 	}
 	m.noteUnreached(slot, rec, outcome)
 	m.noteMissedSteps(slot, rec, outcome)
-	if outcome.holdsKey(m.level) {
-		outcome.holdKey(m, rec)
+	if outcome.requestsHold(m.level) {
+		outcome.placeHold(m, rec)
 	}
 
 	// A full quota must not use up a task's attempts. If a quota has delayed this attempt, the
@@ -155,7 +155,7 @@ func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
 	case OutcomeFailPermanent:
 		m.fail(slot, rec, CausePermanent, string(outcome.Data), 0)
 	case OutcomeSnooze:
-		if outcome.holdsKey(m.level) {
+		if outcome.requestsHold(m.level) {
 			m.waitForHold(slot, rec)
 		} else {
 			m.snooze(slot, rec, outcome.Delay)

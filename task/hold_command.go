@@ -26,24 +26,17 @@ type HoldTasks struct {
 	Team Team
 }
 
-// LiftHold ends the hold on a target. Items[0].Other is 1 if there was one.
-type LiftHold struct {
-	Queue  string
-	Target HoldTarget
-}
+func (*HoldTasks) opcode() opcode { return opHoldTasks }
+func (*HoldTasks) level() uint32  { return LevelHolds }
 
-// KeyHold makes a snooze hold the fair key of its task; see Outcome.Hold.
-type KeyHold struct{ Reason string }
-
-// HoldTasks implements Command.
-
-func (*HoldTasks) opcode() opcode    { return opHoldTasks }
-func (*HoldTasks) level() uint32     { return LevelHolds }
+// creates reports the IDs that the command allocates: none, because holds and queues are identified
+// by name.
 func (*HoldTasks) creates() creation { return creation{} }
 
-// needs charges the hold to quotas as NeedSignal, which is admitted beyond the limit. A hold is
-// often needed just when a backlog has filled the quota.
-func (c *HoldTasks) needs(w *needWalk) { w.controls(c, NeedSignal) }
+// needs reports the hold's memory to the leader, which checks it against the queue's quotas before
+// it proposes the command. An operator often needs a hold just when a backlog has filled a quota,
+// so holds share the admission class of signals, NeedSignal, which may exceed the limit.
+func (c *HoldTasks) needs(w *needWalk) { w.chargeControl(c, NeedSignal) }
 
 // isNoOp reports whether the target already has a hold that ends later. The audit log then counts
 // no change.
@@ -89,28 +82,12 @@ func (c *HoldTasks) hold(now Time) ActiveHold {
 	return hold
 }
 
-// holdsKey reports whether an outcome places a hold on the fair key of its task, at the given
-// feature level. It requires a delay, because a hold without one would never end by itself.
-func (o *Outcome) holdsKey(level uint32) bool {
-	return o.Hold != nil && o.Kind == OutcomeSnooze && o.Delay > 0 && level >= LevelHolds
+// LiftHold ends the hold on a target. All commands share the type Result, so it reports the number
+// of holds that it lifted, 0 or 1, in the general-purpose field Other of the result's only item.
+type LiftHold struct {
+	Queue  string
+	Target HoldTarget
 }
-
-// holdKey places the hold that a running task's outcome asks for. Unlike HoldTasks, it is not
-// checked against memory limits. Such holds are bounded anyway: there is at most one for each fair
-// key of an admitted task, and their memory counts against the admission of further tasks.
-func (o *Outcome) holdKey(m *Machine, rec *record) {
-	command := HoldTasks{
-		Target: HoldTarget{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
-		For:    o.Delay,
-		Reason: o.Hold.Reason,
-		SetBy:  m.sessions.all[rec.owner].worker,
-	}
-	requested := command.hold(m.now)
-	requested.Task = rec.id
-	m.holds.place(m, m.queueOf(rec), requested)
-}
-
-// LiftHold implements Command.
 
 func (*LiftHold) opcode() opcode    { return opLiftHold }
 func (*LiftHold) level() uint32     { return LevelHolds }
@@ -140,4 +117,29 @@ func (c *LiftHold) apply(m *Machine) Result {
 		lifted = 1
 	}
 	return Result{Items: []Item{{Other: lifted}}}
+}
+
+// KeyHold is a handler's request to hold the fair key of the task that it snoozes. It is not a
+// command of its own, but arrives in a Finish command as Outcome.Hold.
+type KeyHold struct{ Reason string }
+
+// requestsHold reports whether an outcome places a hold on the fair key of its task, at the given
+// feature level. It requires a delay, because a hold without one would never end by itself.
+func (o *Outcome) requestsHold(level uint32) bool {
+	return o.Hold != nil && o.Kind == OutcomeSnooze && o.Delay > 0 && level >= LevelHolds
+}
+
+// placeHold places the hold that a running task's outcome asks for. Unlike HoldTasks, it is not
+// checked against memory limits. Such holds are bounded anyway: there is at most one for each fair
+// key of an admitted task, and their memory counts against the admission of further tasks.
+func (o *Outcome) placeHold(m *Machine, rec *record) {
+	command := HoldTasks{
+		Target: HoldTarget{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
+		For:    o.Delay,
+		Reason: o.Hold.Reason,
+		SetBy:  m.sessions.all[rec.owner].worker,
+	}
+	requested := command.hold(m.now)
+	requested.Task = rec.id
+	m.holds.place(m, m.queueOf(rec), requested)
 }

@@ -83,7 +83,8 @@ const (
 	opSetKeyLimits        opcode = 65
 	opRecordRenewer       opcode = 66
 
-	// opcodeEnd is one more than the last opcode. It is not stored.
+	// opcodeEnd is one more than the last opcode, provided that the numbers have no gaps. It is
+	// not stored.
 	opcodeEnd opcode = iota + 1
 )
 

@@ -43,7 +43,7 @@ type Worker struct {
 	// For durable steps (package steps). A task's journal records its steps for later attempts.
 	journals     *journal.Remote // reads and writes journals on the servers
 	journalCache *journal.Cache  // lets a resumed task read only what has changed
-	streamSender *streamSender   // sends the text that steps stream
+	streamSender *streamSender   // sends the streamed text of durable steps
 
 	// The session and its leases.
 	session  atomic.Uint64   // the session's ID; 0 until the first one opens
@@ -59,7 +59,7 @@ type Worker struct {
 	readyOnce sync.Once     // closes ready
 	drained   chan struct{} // closed when an operator drains the worker
 	drainOnce sync.Once     // closes drained
-	selfStop  chan string   // receives why the worker stops itself; sends never block
+	selfStop  chan string   // receives the reason if the worker stops itself; never blocks
 	leave     chan struct{} // closed to make the link close the session
 }
 
@@ -123,8 +123,8 @@ func (w *Worker) Name() string { return w.config.Name }
 // With Config.UntilEmpty or Config.MaxTasks, Run also returns when the condition is met and all
 // started tasks are done.
 //
-// If an operator drains the Worker, Run shuts down in the same way, but lets running handlers
-// continue until ctx is done, and returns ErrDrained. If too many handlers ignore their
+// If an operator drains the Worker, Run shuts down in the same way, but the grace period starts
+// only when ctx is done, and Run returns ErrDrained. If too many handlers ignore their
 // timeout, Run stops and returns ErrStuck.
 func (w *Worker) Run(ctx context.Context) error {
 	if err := cmp.Or(w.handlers.check(), w.checkFailureHandlers()); err != nil {
@@ -316,7 +316,7 @@ func (w *Worker) attempt(
 		w.table.finish(l, outcome, time.Since(begin))
 	}()
 
-	w.checkLeases() // the machine may have been suspended since the task arrived
+	w.checkLeases() // the host may have been suspended since the task arrived
 	if ctx.Err() != nil {
 		outcome = Outcome{Kind: Released}
 		return

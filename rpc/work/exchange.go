@@ -20,8 +20,8 @@ import (
 //
 //   - With outcomes, it proposes them and a Lease command in the same log entry, so that a busy
 //     worker needs one commit for both (finishAndLease).
-//   - Without outcomes, it is served like a Lease request, and can wait for a task (await in
-//     lease.go).
+//   - Without outcomes, it is served like a Lease request (await in lease.go). It can wait for a
+//     task, unless it reports that tasks have started.
 //
 // If a response is lost, its tasks are leased to a worker that does not know of them. A request
 // can therefore carry an ID, under which the leader remembers the tasks and replays them to a
@@ -124,7 +124,7 @@ func (s *Service) exchangeWithReplay(
 }
 
 // exchange records the outcomes of a request and leases up to maxTasks. Without outcomes, it
-// waits up to wait for the first task. It returns the response and the tasks in it.
+// waits for the first task until the wait time has passed. It returns the response and its tasks.
 //
 // heard is when the request arrived, on the clock of lossLedger, which uses it to decide whether
 // a lost lease counts against its task.
@@ -141,8 +141,8 @@ func (s *Service) exchange(
 		resp.Refused = append(resp.Refused, newRefusal(token, err))
 	})
 
-	// The requester represents this request in the dispatcher, which delivers its tasks to call.
-	// A draining session keeps a capacity of 0, so it gets none.
+	// The requester represents this request in the dispatcher, which delivers its tasks through
+	// the leaseCall. A draining session keeps a capacity of 0, so it gets none.
 	call := newLeaseCall()
 	requester := newLeaseRequester(session, call.deliver)
 	requester.heard.Store(heard)

@@ -104,7 +104,7 @@ func checkLease(req *pb.LeaseRequest) error {
 	return message.CheckRequestID(req.GetRequestId())
 }
 
-// await asks the dispatcher for tasks, and waits up to wait for the first. A timeout returns no
+// await asks the dispatcher for tasks, and waits a limited time for the first. A timeout returns no
 // tasks and no error. await returns fault.ErrLong if too many requests are already waiting.
 func (s *Service) await(
 	ctx context.Context, requester *leaseRequester, call *leaseCall, wait time.Duration,
