@@ -47,7 +47,7 @@ type LogStore struct {
 	rewound uint64
 
 	// fileMu guards bolt, which is replaced under both writeMu and fileMu, so either lock is
-	// sufficient to read it. Writes use writeMu, and everything else uses fileMu.
+	// sufficient to read it. Writes use writeMu, and reads use fileMu.
 	fileMu sync.RWMutex
 	bolt   *raftboltdb.BoltStore
 

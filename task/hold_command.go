@@ -82,8 +82,8 @@ func (c *HoldTasks) hold(now Time) ActiveHold {
 	return hold
 }
 
-// LiftHold ends the hold on a target. All commands share the type Result, so it reports the number
-// of holds that it lifted, 0 or 1, in the general-purpose field Other of the result's only item.
+// LiftHold ends the hold on a target. Its Result has one item, whose general-purpose field Other
+// is the number of lifted holds: 0 or 1.
 type LiftHold struct {
 	Queue  string
 	Target HoldTarget

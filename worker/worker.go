@@ -135,8 +135,8 @@ func (w *Worker) Run(ctx context.Context) error {
 		return errors.New("worker: Run was already called")
 	}
 
-	// The shutdown begins when stopping is done. The handlers and the link must continue
-	// through the grace period, so they derive from base instead.
+	// The shutdown begins when the context named stopping ends. The handlers and the link must
+	// continue through the grace period, so they derive from base instead.
 	base := context.WithoutCancel(ctx)
 	stopping, stopWithCause := context.WithCancelCause(ctx)
 	stop := func() { stopWithCause(nil) }
@@ -305,8 +305,8 @@ func (w *Worker) handlerLoop(base context.Context, handlers handlers) {
 func (w *Worker) attempt(
 	ctx context.Context, cancel context.CancelCauseFunc, handler HandlerFunc, l *lease,
 ) {
-	// If the task crashes this process, the leader can count that against it only if it knows
-	// that the task has started (confirm.go).
+	// The leader counts a crash of this process only against tasks that it knows have started
+	// (confirm.go).
 	l.awaitConfirmation(ctx)
 
 	begin := time.Now()

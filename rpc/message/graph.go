@@ -131,7 +131,7 @@ func (l Limits) NewMembers(in []*pb.NewTask) ([]task.NewTask, error) {
 
 // newMember validates and converts one task of a graph. Its edges refer to other tasks by their position in the request.
 func (l Limits) newMember(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) error {
-	if err := l.newTaskChecked(out, t); err != nil {
+	if err := l.checkAndConvert(out, t); err != nil {
 		return err
 	}
 	if out.UniqueMode == task.UniqueDebounce {

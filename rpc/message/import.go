@@ -44,7 +44,7 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	if n := int(t.GetPayloadBytes()); n != len(t.GetPayload()) && n != 0 {
 		return fault.Invalid("payload has %d bytes, and payload_bytes says %d: the task was read without its payload", len(t.GetPayload()), n)
 	}
-	if err := l.newTaskFields(&out.NewTask, asNewTask(t)); err != nil {
+	if err := l.convertFields(&out.NewTask, asNewTask(t)); err != nil {
 		return err
 	}
 	for _, set := range []func(*ImportItem, *pb.Task) error{

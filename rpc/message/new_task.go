@@ -15,7 +15,7 @@ import (
 // NewTasks converts a request by calling NewTask for each task, which has three steps:
 //
 //  1. CheckWords rejects control characters.
-//  2. newTaskFields converts the payload (payload.go) and the options, with one function for each
+//  2. convertFields converts the payload (payload.go) and the options, with one function for each
 //     group of options, such as setTimes.
 //  3. setDependencies (dependency.go) converts the references to the task's parents.
 //
@@ -66,19 +66,19 @@ func InTask(err error, i, n int) error {
 // NewTask validates t and converts it into out. It is not for the tasks of a graph (EnqueueGraph),
 // which can depend on each other by name.
 func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
-	if err := l.newTaskChecked(out, t); err != nil {
+	if err := l.checkAndConvert(out, t); err != nil {
 		return err
 	}
 	return setDependencies(out, t, nil)
 }
 
-// newTaskChecked calls CheckWords and then newTaskFields. Imports skip CheckWords, because earlier
+// checkAndConvert calls CheckWords and then convertFields. Imports skip CheckWords, because earlier
 // versions accepted control characters.
-func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
+func (l Limits) checkAndConvert(out *task.NewTask, t *pb.NewTask) error {
 	if err := CheckWords(t); err != nil {
 		return err
 	}
-	return l.newTaskFields(out, t)
+	return l.convertFields(out, t)
 }
 
 // CheckWords rejects control characters in a task's kind, keys, trace context and labels. They
@@ -131,8 +131,8 @@ func hasControl(s string) bool {
 	return false
 }
 
-// newTaskFields validates and converts all fields of a task except its dependencies.
-func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
+// convertFields validates and converts all fields of a task except its dependencies.
+func (l Limits) convertFields(out *task.NewTask, t *pb.NewTask) error {
 	if t == nil {
 		return fault.Invalid("queue is required: the queue's name")
 	}

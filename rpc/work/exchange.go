@@ -18,14 +18,14 @@ import (
 //
 // A request gets its tasks in one of two ways:
 //
-//   - With outcomes, it proposes them and a Lease command in the same log entry, so that a busy
-//     worker needs one commit for both (finishAndLease).
+//   - With outcomes, it proposes a Lease command in the same log entry as the last of them, so
+//     that a busy worker needs one commit for both (exchange_finish.go).
 //   - Without outcomes, it is served like a Lease request (await in lease.go). It can wait for a
 //     task, unless it reports that tasks have started.
 //
 // If a response is lost, its tasks are leased to a worker that does not know of them. A request
 // can therefore carry an ID, under which the leader remembers the tasks and replays them to a
-// retry (exchangeWithReplay, replay_cache.go).
+// retry (exchange_replay.go).
 
 // Exchange records starts and outcomes, and leases more tasks. Authorizing the session is
 // enough, because every outcome is bound to it.
@@ -52,87 +52,23 @@ func (s *Service) Exchange(
 	if req.GetRequestId() != "" && maxTasks > 0 {
 		return s.exchangeWithReplay(ctx, req)
 	}
-	heard := s.dispatch.losses.now()
-	resp, _, err := s.exchange(ctx, &session, req, heard, maxTasks, message.ExchangeWait(req))
+	arrival := s.dispatch.losses.now()
+	wait := message.ExchangeWait(req)
+	resp, _, err := s.exchange(ctx, &session, req, arrival, maxTasks, wait)
 	return resp, err
 }
 
-// exchangeWithReplay serves a request that leases tasks under a request ID. A retry receives the
-// tasks of the earlier response, or new ones if none of those is still leased. Its outcomes are
-// proposed again, because their tokens make them idempotent.
+// exchange records the outcomes of a request and leases up to maxTasks. It returns the response
+// and its tasks. wait limits how long a request without outcomes blocks if no task is pending.
 //
-// A retry can arrive while the original is still being served, so each first takes the claim on
-// the ID. A claim is a lock that also carries the tasks of the previous response.
-//
-// Invariant: only the request that holds the claim on an ID returns tasks, and these are either
-// all replayed or all new.
-func (s *Service) exchangeWithReplay(
-	ctx context.Context, req *pb.ExchangeRequest,
-) (*pb.ExchangeResponse, error) {
-	heard := s.dispatch.losses.now()
-	deadline := time.Now().Add(message.ExchangeWait(req))
-
-	// The claim is nil if a long poll with the same ID still holds it at the deadline. This
-	// request then records its outcomes, but returns no tasks.
-	claim, err := s.claimRequest(ctx, req.GetSessionId(), req.GetRequestId(), deadline)
-	if err != nil {
-		return nil, err
-	}
-	var granted []task.Leased // set by exchange below, and recorded for the next retry
-	if claim != nil {
-		defer func() { s.replays.release(claim, granted, s.endedResponses) }()
-	}
-
-	// The session may have ended or begun to drain during the wait for the claim.
-	session, err := s.session(ctx, req.GetSessionId())
-	if err != nil {
-		return nil, err
-	}
-
-	// Lease new tasks only if there are none to replay.
-	var replayed []task.Leased
-	maxTasks := 0
-	if claim != nil && !session.Draining {
-		replayed, err = s.replayable(ctx, session.ID, claim.previous)
-		if err != nil {
-			return nil, err
-		}
-		if len(replayed) == 0 {
-			maxTasks = int(req.GetMaxTasks())
-		}
-	}
-
-	wait := max(time.Until(deadline), 0)
-	resp, granted, err := s.exchange(ctx, &session, req, heard, maxTasks, wait)
-	if err != nil || len(replayed) == 0 {
-		return resp, err
-	}
-
-	// Leases may have ended while the outcomes were committed.
-	if len(req.GetOutcomes()) > 0 {
-		replayed, err = s.replayable(ctx, session.ID, replayed)
-		if err != nil {
-			return nil, err
-		}
-	}
-	resp.Replayed = new(true)
-	resp.Tasks, err = s.responseTasks(ctx, session.ID, replayed, true /* replayed */)
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// exchange records the outcomes of a request and leases up to maxTasks. Without outcomes, it
-// waits for the first task until the wait time has passed. It returns the response and its tasks.
-//
-// heard is when the request arrived, on the clock of lossLedger, which uses it to decide whether
-// a lost lease counts against its task.
+// arrival is a logical time: the highest lease token that had been granted when the request
+// arrived. It shows when the worker was last reachable, so that a task is not blamed for a lease
+// that was lost to a network partition (loss_ledger.go).
 func (s *Service) exchange(
 	ctx context.Context,
 	session *task.Session,
 	req *pb.ExchangeRequest,
-	heard uint64,
+	arrival uint64,
 	maxTasks int,
 	wait time.Duration,
 ) (resp *pb.ExchangeResponse, tasks []task.Leased, err error) {
@@ -145,7 +81,7 @@ func (s *Service) exchange(
 	// the leaseCall. A draining session keeps a capacity of 0, so it gets none.
 	call := newLeaseCall()
 	requester := newLeaseRequester(session, call.deliver)
-	requester.heard.Store(heard)
+	requester.heard.Store(arrival)
 	if !session.Draining {
 		requester.capacity = maxTasks
 	}
@@ -171,7 +107,8 @@ func (s *Service) exchange(
 	return resp, tasks, nil
 }
 
-// checkExchange validates a request, except for its outcomes, which are refused one by one.
+// checkExchange validates a request as a whole. An invalid outcome does not fail the request; it
+// is refused separately.
 func checkExchange(req *pb.ExchangeRequest) error {
 	if n := len(req.GetStarted()); n > message.MaxHeld {
 		return fault.Invalid("started has %d tokens, but a worker holds at most %d leases",
@@ -188,113 +125,4 @@ func checkExchange(req *pb.ExchangeRequest) error {
 		WaitSeconds: req.GetWaitSeconds(),
 		RequestId:   req.GetRequestId(),
 	})
-}
-
-// finishAndLease records outcomes, adds their acknowledgements to resp, and returns newly leased
-// tasks. Outcomes that exceed one Finish command are proposed in parts, one after another, and
-// the Lease command joins the last part. After an error, leases that were already granted are
-// released.
-func (s *Service) finishAndLease(
-	ctx context.Context,
-	requester *leaseRequester,
-	call *leaseCall,
-	outcomes []task.Outcome,
-	resp *pb.ExchangeResponse,
-) ([]task.Leased, error) {
-	resp.Acked = make([]uint64, 0, len(outcomes))
-	for len(outcomes) > 0 {
-		n := nextFinish(outcomes)
-		part := outcomes[:n:n]
-		outcomes = outcomes[n:]
-
-		var leasing *leaseRequester // nil except for the last part
-		if len(outcomes) == 0 && requester.capacity > 0 {
-			leasing = requester
-			call.acceptEmpty()
-		}
-
-		done := s.dispatch.proposeFinish(part, leasing)
-		if err := s.acknowledge(ctx, part, done, resp); err != nil {
-			s.abandon(requester.session, call)
-			return nil, err
-		}
-	}
-
-	if requester.capacity == 0 {
-		return nil, nil
-	}
-	granted := <-call.got // delivered with the result of the last part
-	return granted.tasks, granted.err
-}
-
-// finishResult is the result of a Finish command.
-type finishResult struct {
-	items []task.Item // one for each outcome, in the same order
-	err   error       // set if the command failed as a whole
-}
-
-// proposeFinish proposes outcomes as a Finish command, and returns the channel that receives its
-// result. Unless requester is nil, the same entry has a Lease command for it, whose tasks are
-// delivered before that result. The requester is then retired, so it requests no more leases.
-// Streams use dispatcher.finish instead.
-func (d *dispatcher) proposeFinish(
-	outcomes []task.Outcome, requester *leaseRequester,
-) <-chan finishResult {
-	commands := []task.Command{&task.Finish{Outcomes: outcomes}}
-	requested := 0
-	if requester != nil {
-		d.mu.Lock()
-		requested = requester.available()
-		commands = append(commands, requester.requestLeases(requested))
-		requester.retired = true
-		d.mu.Unlock()
-	}
-
-	done := make(chan finishResult, 1) // the callback must not block if the request has ended
-	d.node.Submit(commands, true /* urgent */, func(results []task.Result, err error) {
-		d.reported(outcomes)
-		if requester != nil {
-			d.granted(requester, requested, resultAt(results, 1), err)
-		}
-
-		finished := resultAt(results, 0)
-		if err == nil {
-			err = finished.Code.Err()
-		}
-		done <- finishResult{items: finished.Items, err: err}
-	})
-	return done
-}
-
-// acknowledge waits for the result of a Finish command, and adds each outcome to resp as
-// acknowledged or refused.
-func (s *Service) acknowledge(
-	ctx context.Context,
-	outcomes []task.Outcome,
-	done <-chan finishResult,
-	resp *pb.ExchangeResponse,
-) error {
-	var result finishResult
-	select {
-	case result = <-done:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if result.err != nil {
-		return result.err
-	}
-
-	for i := range result.items {
-		outcome := &outcomes[i]
-		_, err := s.stateAfter(ctx, outcome, &result.items[i])
-		if err == nil {
-			resp.Acked = append(resp.Acked, outcome.Token)
-			continue
-		}
-		if _, refused := errors.AsType[*fault.Task](err); !refused {
-			return err // the history is unreadable, so the request must be retried
-		}
-		resp.Refused = append(resp.Refused, newRefusal(outcome.Token, err))
-	}
-	return nil
 }
