@@ -183,7 +183,7 @@ func (l *LogStore) read(fn func(*raftboltdb.BoltStore) error) error {
 	return guard(func() error { return fn(l.bolt) })
 }
 
-// change runs the write fn under writeMu and the watchdog. op names the write in errors and
+// change calls fn, a write, under writeMu and the watchdog. op names the write in errors and
 // metrics. Any error other than ErrNoSpace may leave the disk in an unknown state, so all later
 // writes fail with the same error.
 func (l *LogStore) change(op string, fn func() error) error {

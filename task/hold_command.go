@@ -38,8 +38,8 @@ func (*HoldTasks) creates() creation { return creation{} }
 // so holds share the admission class of signals, NeedSignal, which may exceed the limit.
 func (c *HoldTasks) needs(w *needWalk) { w.chargeControl(c, NeedSignal) }
 
-// isNoOp reports whether the target already has a hold that ends later. The audit log then counts
-// no change.
+// isNoOp reports whether the target already has a hold that ends later. The audit log then records
+// that nothing changed.
 func (c *HoldTasks) isNoOp(m *Machine) bool {
 	queue, ok := m.queueNames[c.Queue]
 	if !ok {
@@ -49,7 +49,7 @@ func (c *HoldTasks) isNoOp(m *Machine) bool {
 	return queue.hasPrevailingHold(&requested)
 }
 
-// apply places the hold. It also succeeds if the target has a longer one, which stays in force.
+// apply places the hold. It also succeeds if the target has one that ends later, which stays.
 func (c *HoldTasks) apply(m *Machine) Result {
 	if m.level < LevelHolds || c.For < 0 {
 		return Result{Code: Invalid}

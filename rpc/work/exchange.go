@@ -18,7 +18,7 @@ import (
 //
 // A request gets its tasks in one of two ways:
 //
-//   - With outcomes, it proposes a Lease command in the same log entry as the last of them, so
+//   - With outcomes, it proposes a Lease command in the same log entry as the last outcome, so
 //     that a busy worker needs one commit for both (exchange_finish.go).
 //   - Without outcomes, it is served like a Lease request (await in lease.go). It can wait for a
 //     task, unless it reports that tasks have started.
@@ -40,7 +40,7 @@ func (s *Service) Exchange(
 		return nil, err
 	}
 
-	// The response confirms the starts, so they are saved first.
+	// The response tells the worker that the started attempts are recorded, so save them first.
 	if len(req.GetStarted()) > 0 {
 		s.node.Sessions().MarkStarted(session.ID, req.GetStarted())
 		if err := s.node.Sessions().SaveStarts(ctx, session.ID); err != nil {
@@ -52,23 +52,23 @@ func (s *Service) Exchange(
 	if req.GetRequestId() != "" && maxTasks > 0 {
 		return s.exchangeWithReplay(ctx, req)
 	}
-	arrival := s.dispatch.losses.now()
+	arrivedAt := s.dispatch.losses.now()
 	wait := message.ExchangeWait(req)
-	resp, _, err := s.exchange(ctx, &session, req, arrival, maxTasks, wait)
+	resp, _, err := s.exchange(ctx, &session, req, arrivedAt, maxTasks, wait)
 	return resp, err
 }
 
 // exchange records the outcomes of a request and leases up to maxTasks. It returns the response
 // and its tasks. wait limits how long a request without outcomes blocks if no task is pending.
 //
-// arrival is a logical time: the highest lease token that had been granted when the request
-// arrived. It shows when the worker was last reachable, so that a task is not blamed for a lease
-// that was lost to a network partition (loss_ledger.go).
+// arrivedAt is a logical time: the highest lease token that had been granted when the request
+// arrived. It shows when the worker was last reachable, so that a lease that is lost to a network
+// partition does not count against its task (loss_ledger.go).
 func (s *Service) exchange(
 	ctx context.Context,
 	session *task.Session,
 	req *pb.ExchangeRequest,
-	arrival uint64,
+	arrivedAt uint64,
 	maxTasks int,
 	wait time.Duration,
 ) (resp *pb.ExchangeResponse, tasks []task.Leased, err error) {
@@ -81,7 +81,7 @@ func (s *Service) exchange(
 	// the leaseCall. A draining session keeps a capacity of 0, so it gets none.
 	call := newLeaseCall()
 	requester := newLeaseRequester(session, call.deliver)
-	requester.heard.Store(arrival)
+	requester.heard.Store(arrivedAt)
 	if !session.Draining {
 		requester.capacity = maxTasks
 	}

@@ -21,7 +21,7 @@ import (
 func (s *Service) exchangeWithReplay(
 	ctx context.Context, req *pb.ExchangeRequest,
 ) (*pb.ExchangeResponse, error) {
-	arrival := s.dispatch.losses.now()
+	arrivedAt := s.dispatch.losses.now()
 	deadline := time.Now().Add(message.ExchangeWait(req))
 
 	// The claim is nil if a long poll with the same ID still holds it at the deadline. This
@@ -55,7 +55,7 @@ func (s *Service) exchangeWithReplay(
 	}
 
 	wait := max(time.Until(deadline), 0)
-	resp, leased, err := s.exchange(ctx, &session, req, arrival, maxTasks, wait)
+	resp, leased, err := s.exchange(ctx, &session, req, arrivedAt, maxTasks, wait)
 	granted = leased
 	if err != nil || len(replayed) == 0 {
 		return resp, err
