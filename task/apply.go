@@ -14,7 +14,7 @@ package task
 //
 // A rewind sets the state time back after a clock was wrong, and corrects the stored times over
 // several entries (time_rewind.go). Until it ends, those times are inconsistent, so the state time
-// stands still and most commands are refused.
+// does not advance and most commands are refused.
 
 // Apply applies a log entry with the given Raft term. If wantResults is true, it returns the
 // results of the entry's commands in order.
