@@ -275,23 +275,33 @@ func TestUnfinishedLog(t *testing.T) {
 	}
 }
 
-// TestVacuumRemovesUnusedSegments checks that a vacuum of a segmented log frees obsolete segments and the spare file.
+// TestVacuumRemovesUnusedSegments checks that a vacuum of a segmented log keeps only the segment that has an entry. It counts files,
+// because the size of a segment depends on how soon the next one is ready.
 func TestVacuumRemovesUnusedSegments(t *testing.T) {
+	const entries = 400 // 78 MiB; a segment stops growing at 64 MiB
 	l, dir := newLog(t, LogWAL)
-	for i := uint64(1); i <= 200; i++ {
+	for i := uint64(1); i <= entries; i++ {
 		must(t, l.StoreLog(entry(i, 200<<10)))
 	}
-	must(t, l.DeleteRange(1, 199))
+	fullSize := int64(l.FileBytes())
+	must(t, l.DeleteRange(1, entries-1))
+
 	r, err := l.Vacuum(context.Background(), VacuumOptions{})
 	must(t, err)
-	if r.After > r.Before/2 {
-		t.Errorf("from %d to %d bytes", r.Before, r.After)
+
+	if r.After >= fullSize || r.After != int64(l.FileBytes()) {
+		t.Errorf("the vacuum reports %d bytes; the files had %d and have %d", r.After, fullSize, l.FileBytes())
 	}
-	var got raft.Log
-	must(t, l.GetLog(200, &got))
+	segments, err := filepath.Glob(filepath.Join(Dir(dir).Segments(), "*.wal"))
+	must(t, err)
+	if len(segments) != 1 {
+		t.Errorf("got the segments %q, want one", segments)
+	}
 	if _, err := os.Stat(filepath.Join(Dir(dir).Segments(), "spare")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the spare file: got %v, want fs.ErrNotExist", err)
 	}
+	var got raft.Log
+	must(t, l.GetLog(entries, &got))
 }
 
 // TestVotesAreWrittenTwice damages each meta page of a segmented log's raft.db in turn. The latest term must survive.
