@@ -94,7 +94,7 @@ func (r *run) fillDisk(random *rand.Rand) error {
 	i, gap := random.IntN(size), 300*time.Millisecond+r.lasting(random, 2200*time.Millisecond)
 	defer r.lockMembers(i)()
 	r.say("the disk of %s is full for %s", name(i), gap.Round(time.Millisecond))
-	if err := r.processes.network.fill(i); err != nil {
+	if err := r.processes.network.fill(r.ctx, i); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)

@@ -227,12 +227,18 @@ func (a *isolatedNetwork) mount(i int, dir string) error {
 }
 
 // fill shrinks member i's disk to its used size, until empty restores the original size.
-func (a *isolatedNetwork) fill(i int) error {
-	var now syscall.Statfs_t
-	if err := syscall.Statfs(a.disks[i], &now); err != nil {
-		return err
-	}
-	return a.resize(i, (now.Blocks-now.Bfree)*uint64(now.Bsize))
+//
+// The kernel rejects a size below the used one with EINVAL. That happens if the member writes right after the measurement, so fill
+// then measures again.
+func (a *isolatedNetwork) fill(ctx context.Context, i int) error {
+	return retry(ctx, recoveryTimeout, func(context.Context) error {
+		var now syscall.Statfs_t
+		if err := syscall.Statfs(a.disks[i], &now); err != nil {
+			return err
+		}
+		used := (now.Blocks - now.Bfree) * uint64(now.Bsize)
+		return a.resize(i, used)
+	})
 }
 
 func (a *isolatedNetwork) empty(i int) error { return a.resize(i, diskBytes) }

@@ -21,7 +21,7 @@ func newIsolatedNetwork(context.Context) (*isolatedNetwork, error) {
 func (*isolatedNetwork) cut(context.Context, int, int) error  { return errors.ErrUnsupported }
 func (*isolatedNetwork) heal(context.Context, int, int) error { return errors.ErrUnsupported }
 func (*isolatedNetwork) mount(int, string) error              { return errors.ErrUnsupported }
-func (*isolatedNetwork) fill(int) error                       { return errors.ErrUnsupported }
+func (*isolatedNetwork) fill(context.Context, int) error      { return errors.ErrUnsupported }
 func (*isolatedNetwork) empty(int) error                      { return errors.ErrUnsupported }
 func (*isolatedNetwork) end(string) error                     { return errors.ErrUnsupported }
 
