@@ -141,19 +141,31 @@ func (r *run) completeOne(queue string, result []byte) (id string, err error) {
 	return leased.GetId(), err
 }
 
-// awaitCheckpoint waits until member i has written everything that is committed now to its state file.
+// awaitCheckpoint waits until member i has written everything that is committed now to its state file. A member with little memory needs
+// dozens of checkpoints for the large values, which can take minutes on a busy machine. The timeout therefore applies to each checkpoint.
 func (r *run) awaitCheckpoint(i int) error {
-	_, goal, err := r.leader()
-	if err != nil {
-		return err
+	_, leader, err := r.leader()
+	var written uint64
+	for err == nil && written < leader.GetAppliedIndex() {
+		written, err = r.awaitCheckpointAfter(i, written)
 	}
-	return r.retry("wait for a checkpoint of "+name(i), func(context.Context) error {
+	return err
+}
+
+// awaitCheckpointAfter waits until the state file of member i is past the given log index, and returns the file's index.
+func (r *run) awaitCheckpointAfter(i int, index uint64) (written uint64, err error) {
+	err = r.retry("wait for a checkpoint of "+name(i), func(context.Context) error {
 		status, err := r.statusOf(i)
-		if err == nil && status.GetCheckpointIndex() < goal.GetAppliedIndex() {
-			err = fmt.Errorf("its state file is at entry %d, want %d", status.GetCheckpointIndex(), goal.GetAppliedIndex())
+		if err != nil {
+			return err
 		}
-		return err
+		written = status.GetCheckpointIndex()
+		if written <= index {
+			return fmt.Errorf("its state file is still at entry %d", written)
+		}
+		return nil
 	})
+	return written, err
 }
 
 // checkLargest checks the state, payload and result of each task. All but one must be cancelled.
