@@ -13,12 +13,14 @@ import (
 
 const (
 	// tailEntries and tailBytes bound the entries that a leader has appended but not yet written
-	// to disk. Beyond them, raft waits for the disk.
+	// to disk. Beyond them, raft waits for the disk. Both exceed what the proposer can have in
+	// flight: maxInFlight is 8, and 8 entries of MaxLargeEntryBytes take 12 MiB.
 	tailEntries = 64
 	tailBytes   = 16 << 20
 
 	// recentEntries and recentBytes bound the written entries that stay in memory, so that
-	// replicating and applying them needs no disk read.
+	// replicating and applying them needs no disk read. recentEntries covers one replication request
+	// (maxAppendEntries), and recentBytes covers maxInFlight entries of MaxEntryBytes each.
 	recentEntries = 64
 	recentBytes   = 4 << 20
 )

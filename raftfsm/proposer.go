@@ -32,7 +32,8 @@ const (
 	maxInFlight = setaside.MaxInFlight
 
 	// companionReserve is the number of bytes that each entry reserves for its header and
-	// companions. A companion that does not fit fails with ErrOverloaded.
+	// companions. A companion that does not fit fails with ErrOverloaded. The reserve also covers
+	// the quotas' LimitErrorDetail commands: at most maxQuotaPrefixes, of up to 16 bytes each.
 	companionReserve = 8 << 10
 
 	// maxProposal is the largest encoded size of the commands in one proposal. Once all members

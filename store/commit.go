@@ -144,7 +144,7 @@ type scratch struct {
 }
 
 // scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed
-// instead of reused.
+// instead of reused. Between commits, these buffers therefore use at most about 16 MiB.
 const scratchTasks = 128 << 10
 
 // reset empties the buffers and clears their references to the checkpoint and the transaction.
@@ -333,7 +333,8 @@ func (w *writer) putDigests() error {
 	return nil
 }
 
-// progressEvery is the number of records between calls of writer.progress.
+// progressEvery is the number of records between calls of writer.progress. By default, the disk
+// watchdog allows 8 s between calls, or about 8 ms per record.
 const progressEvery = 1024
 
 // reportProgress calls w.progress once per progressEvery records. i is the index of the next

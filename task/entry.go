@@ -268,7 +268,8 @@ func (r *reader) command(wrapper opcode) Command {
 	return c
 }
 
-// maxSpareTasks limits the tasks whose memory is kept for the next entry.
+// maxSpareTasks limits the tasks whose memory is kept for the next entry. The API splits an Enqueue
+// request into commands of at most 2,000 tasks (message.PartTasks), so this covers two full commands.
 const maxSpareTasks = 4096
 
 // spareTasks is reusable memory for the tasks of Enqueue commands. Reuse is safe because no NewTask

@@ -25,7 +25,8 @@ import (
 
 // The limits on the outcomes in one message and, separately, on its progress reports.
 const (
-	// maxMessageItems limits the length of each list.
+	// maxMessageItems limits the length of each list. It matches message.PartTasks, the maximum
+	// number of outcomes in one Finish command.
 	maxMessageItems = 2_000
 
 	// maxMessageBytes may be exceeded by the last item. Even if that is a result of 1 MiB, both
