@@ -36,7 +36,32 @@ func (a *archiver) locate(ctx context.Context) error {
 	if err := a.coverNewKeys(ctx, f); err != nil {
 		return err
 	}
-	return a.resume(ctx, f.end)
+	from, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (*logarchive.Link, error) {
+		return a.resumePoint(ctx, f)
+	})
+	if err != nil {
+		return err
+	}
+	return a.resume(ctx, from)
+}
+
+// resumePoint returns the position after which this member continues a chain whose end it has applied.
+//
+// A full backup can be ahead of the log archives, and resuming after it would leave a gap. Archiving therefore resumes after the last log
+// archive, unless the next entry is no longer in this member's log.
+func (a *archiver) resumePoint(ctx context.Context, f chainStatus) (*logarchive.Link, error) {
+	tail, ok, err := f.line.Tail(ctx, a.config.Bucket, a.config.Options.Keys())
+	if err != nil {
+		return nil, err
+	}
+	if !ok || tail.Index >= f.end.Index {
+		return f.end, nil
+	}
+	_, err = a.log.read(tail.Index, 1, func(LogEntry) error { return nil })
+	if errors.Is(err, ErrLogGap) {
+		return f.end, nil
+	}
+	return &tail, err
 }
 
 // coverNewKeys saves a full backup if this member's keys alone cannot restore the end of the chain, because the log archives that it

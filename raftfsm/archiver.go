@@ -177,7 +177,11 @@ func (a *archiver) shipRest(ctx context.Context) error {
 		if f.end.Index > a.log.applied() {
 			return f, nil
 		}
-		return f, a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys())
+		if err := a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys()); err != nil {
+			return f, err
+		}
+		f.end, err = a.resumePoint(ctx, f)
+		return f, err
 	})
 	a.timeline, a.end, a.pieces = timeline, f.end, logarchive.Pieces{}
 	for more := true; more && err == nil; {
