@@ -152,6 +152,27 @@ func TestRetriedLeaseReturnsSameTasks(t *testing.T) {
 	})
 }
 
+// A Lease request that is refused because too many are waiting leases no task, even if it has a request ID.
+func TestRefusedLeaseTakesNoTask(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: 1, http: 100, perLane: 100}))
+		waiting := m.leaseLater(&pb.LeaseRequest{SessionId: m.session("idle"), WaitSeconds: 60})
+		m.until("the first request waits", func() bool { return m.server.workers.Stats().Takers == 1 })
+		m.enqueue(some(1, "q")...)
+
+		refused := &pb.LeaseRequest{SessionId: m.session("q"), WaitSeconds: 60, RequestId: "refused"}
+		if _, err := m.workers.Lease(m.ctx(), refused); status.Code(err) != codes.ResourceExhausted {
+			t.Fatalf("got %v, want ResourceExhausted", err)
+		}
+		if got := m.lease(&pb.LeaseRequest{SessionId: m.session("q")}); len(got) != 1 {
+			t.Errorf("another worker leased %d tasks, want 1", len(got))
+		}
+
+		m.enqueue(some(1, "idle")...)
+		<-waiting
+	})
+}
+
 // Tasks that would make the response too large for a client are released.
 func TestLeaseResponseSizeIsLimited(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {

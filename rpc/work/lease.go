@@ -109,6 +109,17 @@ func checkLease(req *pb.LeaseRequest) error {
 func (s *Service) await(
 	ctx context.Context, requester *leaseRequester, call *leaseCall, wait time.Duration,
 ) ([]task.Leased, error) {
+	// The number of waiting requests is limited, and the callers' teams share that limit. It is
+	// checked first, because a refused request must not lease tasks.
+	if wait > 0 {
+		team := access.From(ctx).Team()
+		admitted := s.waiting.Take(team, 1)
+		if !admitted {
+			return nil, fault.ErrLong
+		}
+		defer s.waiting.Release(team, 1)
+	}
+
 	// A request that does not wait is never added to the dispatcher, so it asks for tasks
 	// once, here. So does a possible retry, which needs a command to get its recorded result: the
 	// dispatcher proposes none while no task is pending.
@@ -118,14 +129,6 @@ func (s *Service) await(
 	}
 
 	if wait > 0 {
-		// The number of waiting requests is limited, and the callers' teams share that limit.
-		team := access.From(ctx).Team()
-		admitted := s.waiting.Take(team, 1)
-		if !admitted {
-			return nil, fault.ErrLong
-		}
-		defer s.waiting.Release(team, 1)
-
 		// The worker may send no heartbeat while it waits, so the request keeps its session alive.
 		endHold := s.node.Sessions().Hold(requester.session)
 		defer endHold()
