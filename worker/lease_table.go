@@ -419,7 +419,7 @@ func (lt *leaseTable) lose(l *lease, cause error) {
 func (lt *leaseTable) forget(l *lease, cause error) {
 	lt.drop(l)
 	if errors.Is(cause, ErrLeaseLost) {
-		lt.stats.Lost++
+		lt.countLost(l)
 	}
 	running := l.state == leaseRunning
 	l.state, l.cause = leaseGone, cause
@@ -428,6 +428,14 @@ func (lt *leaseTable) forget(l *lease, cause error) {
 	}
 	lt.counts.stray++
 	lt.wakeSender() // the capacity has dropped by one
+}
+
+// countLost counts the loss of a lease, unless it was counted when the worker gave the lease up.
+// The caller holds mu.
+func (lt *leaseTable) countLost(l *lease) {
+	if !l.givenUp {
+		lt.stats.Lost++
+	}
 }
 
 // sorted returns the leases in the order of their tokens. The caller holds mu.

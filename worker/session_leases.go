@@ -91,7 +91,7 @@ func (lt *leaseTable) expire() {
 	lt.releaseQueued()
 	for _, l := range lt.leases {
 		if l.state == leaseRunning && !l.journal.OutlivesSession.Load() {
-			lt.stats.Lost++
+			lt.countLost(l)
 			l.givenUp = true
 			l.cancel(ErrLeaseLost)
 		}

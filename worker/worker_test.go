@@ -247,6 +247,42 @@ func TestSilentServerExpiresLeases(t *testing.T) {
 	})
 }
 
+// TestLostLeaseIsCountedOnce loses a lease twice: the worker gives it up while the servers are silent, and they then open a new session.
+func TestLostLeaseIsCountedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startFake(t)
+		cause, release := make(chan error, 1), make(chan struct{})
+		defer close(release)
+		w := run(t, f, worker.Config{}, func(w *worker.Worker) {
+			w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
+				<-ctx.Done()
+				cause <- context.Cause(ctx)
+				<-release
+				return nil
+			})
+		})
+		s := f.accept(t)
+		s.welcome(session, time.Minute, false)
+		s.give("slow", 1)
+		w.awaitBegun(s, 1)
+		s.end <- status.Error(codes.Unavailable, "broken")
+
+		s = f.accept(t)
+		s.silence()
+		s.welcome(session, 200*time.Millisecond, false)
+		s = f.accept(t) // the worker abandoned the stream and reconnected
+		if err := receive(t, cause); !errors.Is(err, worker.ErrLeaseLost) {
+			t.Errorf("cancelled with %v, want ErrLeaseLost", err)
+		}
+
+		s.welcome(session+1, time.Minute, true)
+		s.await("one handler fewer", func(seen *seen) bool { return seen.capacity == 15 })
+		if lost := w.Stats().Lost; lost != 1 {
+			t.Errorf("got %d lost leases, want 1", lost)
+		}
+	})
+}
+
 // TestCrontabJobOutlivesItsSession checks that neither silent servers nor a new session stop an imported job.
 func TestCrontabJobOutlivesItsSession(t *testing.T) {
 	t.Parallel()
