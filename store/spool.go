@@ -58,7 +58,7 @@ func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, er
 	if err := os.Remove(f.Name()); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	n, err := copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(writebackDelay)}, v, p)
+	n, err := copyView(ctx, f, v, p)
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
@@ -74,14 +74,16 @@ func (s *Store) ImageFile(ctx context.Context, v *View, p *disk.Pacer) (path str
 	if err != nil {
 		return "", err
 	}
-	_, err = copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(writebackDelay)}, v, p)
+	_, err = copyView(ctx, f, v, p)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return "", errors.Join(err, os.Remove(f.Name()))
 	}
 	return f.Name(), nil
 }
 
-func copyView(ctx context.Context, to io.Writer, v *View, p *disk.Pacer) (int64, error) {
+// copyView writes the state of v to an empty file, and returns its size.
+func copyView(ctx context.Context, file *os.File, v *View, p *disk.Pacer) (int64, error) {
+	to := spoolTo(file, v.Size(), p)
 	n, err := v.WriteTo(disk.PacedTo(ctx, to, p, spoolSpeed))
 	if err != nil {
 		err = fmt.Errorf("copy state file: %w", disk.NoSpace(err))
@@ -89,27 +91,16 @@ func copyView(ctx context.Context, to io.Writer, v *View, p *disk.Pacer) (int64,
 	return n, err
 }
 
-// spoolWriter writes a file that will be read sequentially. It leaves the first bytes in the page cache, because they will be read before
-// the kernel starts writeback. It flushes the rest gradually, to avoid a burst of disk writes.
-type spoolWriter struct {
-	file  *os.File
-	early int64 // number of leading bytes to leave in the page cache
-	rest  *writeback.Writer
-	n     int64
-}
-
-func (s *spoolWriter) Write(b []byte) (n int, err error) {
-	switch {
-	case s.n < s.early:
-		n, err = s.file.Write(b)
-	default:
-		if s.rest == nil {
-			s.rest = writeback.New(s.file, s.n)
-		}
-		n, err = s.rest.Write(b)
+// spoolTo returns the writer for a copy of size bytes, which p will throttle when it is read.
+//
+// A copy that will be read within writebackDelay stays in the page cache, and never reaches the disk. A larger one is flushed gradually
+// from its first byte. Reading begins only when the copy is complete, so a part that stayed in the page cache could outlast the delay. The
+// kernel would then write it in one burst, which stalls the log's fsyncs.
+func spoolTo(file *os.File, size int64, p *disk.Pacer) io.Writer {
+	if size <= p.AtLeast(writebackDelay) {
+		return file
 	}
-	s.n += int64(n)
-	return n, err
+	return writeback.New(file, 0)
 }
 
 // Size returns the exact size of the image in bytes.

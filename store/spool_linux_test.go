@@ -1,11 +1,16 @@
 package store
 
 import (
+	"bytes"
 	"io"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
+
+	"github.com/rowlock/rowlock/store/disk"
+	"github.com/rowlock/rowlock/store/writeback"
 )
 
 // TestImageFreesSpaceAsItIsRead checks that the parts of an image that have been read use no disk space.
@@ -32,23 +37,50 @@ func TestImageFreesSpaceAsItIsRead(t *testing.T) {
 	must(t, i.Close())
 }
 
-// TestSpoolWriterOutputIsUnchanged checks that the file's contents do not depend on where incremental flushing starts.
-func TestSpoolWriterOutputIsUnchanged(t *testing.T) {
+// TestOnlySmallImagesStayInThePageCache checks that an image is flushed from its first byte unless it will be read within writebackDelay.
+func TestOnlySmallImagesStayInThePageCache(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "image"))
+	must(t, err)
+	defer file.Close()
+
+	throttled := disk.NewPacer(disk.DefaultBackupRate, nil)
+	limit := throttled.AtLeast(writebackDelay)
+	for _, c := range []struct {
+		name    string
+		size    int64
+		pacer   *disk.Pacer
+		flushed bool
+	}{
+		{"at the limit", limit, throttled, false},
+		{"above the limit", limit + 1, throttled, true},
+		{"without a pacer", 1 << 40, nil, false},
+	} {
+		_, flushed := spoolTo(file, c.size, c.pacer).(*writeback.Writer)
+		if flushed != c.flushed {
+			t.Errorf("%s: got flushed = %t, want %t", c.name, flushed, c.flushed)
+		}
+	}
+}
+
+// TestFlushedImageIsComplete checks that an image has the same contents whether or not it is flushed gradually.
+func TestFlushedImageIsComplete(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	fill(t, s, 3)
 	v := viewTest(t, s)
-	var sums []string
-	for _, early := range []int64{0, 100, 1 << 40} {
-		f, err := os.Create(filepath.Join(t.TempDir(), "image"))
-		must(t, err)
-		_, err = v.WriteTo(&spoolWriter{file: f, early: early})
-		must(t, err)
-		must(t, f.Close())
-		b, err := os.ReadFile(f.Name())
-		must(t, err)
-		sums = append(sums, string(b))
-	}
-	if sums[0] != sums[1] || sums[1] != sums[2] || int64(len(sums[0])) != v.Size() {
-		t.Errorf("copies of %d, %d and %d bytes of a state of %d differ", len(sums[0]), len(sums[1]), len(sums[2]), v.Size())
+	var want bytes.Buffer
+	_, err := v.WriteTo(&want)
+	must(t, err)
+
+	// At one byte per second, no image is read within writebackDelay.
+	for _, pacer := range []*disk.Pacer{nil, disk.NewPacer(1, nil)} {
+		synctest.Test(t, func(t *testing.T) {
+			path, err := s.ImageFile(t.Context(), v, pacer)
+			must(t, err)
+			got, err := os.ReadFile(path)
+			must(t, err)
+			if !bytes.Equal(got, want.Bytes()) {
+				t.Errorf("the image of %d bytes differs from the state of %d", len(got), want.Len())
+			}
+		})
 	}
 }
