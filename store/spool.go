@@ -91,11 +91,11 @@ func copyView(ctx context.Context, file *os.File, v *View, p *disk.Pacer) (int64
 	return n, err
 }
 
-// spoolTo returns the writer for a copy of size bytes, which p will throttle when it is read.
+// spoolTo returns the writer for a copy of size bytes.
 //
-// A copy that will be read within writebackDelay stays in the page cache, and never reaches the disk. A larger one is flushed gradually
-// from its first byte. Reading begins only when the copy is complete, so a part that stayed in the page cache could outlast the delay. The
-// kernel would then write it in one burst, which stalls the log's fsyncs.
+// The copy stays in the page cache if p is unlimited or admits it within writebackDelay, because a prompt reader frees it before it reaches
+// the disk. Any other copy is flushed gradually from its first byte. Reading begins only when the copy is complete, so a part that stayed in
+// the page cache could outlast the delay. The kernel would then write it in one burst, which stalls the log's fsyncs.
 func spoolTo(file *os.File, size int64, p *disk.Pacer) io.Writer {
 	if size <= p.AtLeast(writebackDelay) {
 		return file

@@ -247,7 +247,7 @@ func TestSilentServerExpiresLeases(t *testing.T) {
 	})
 }
 
-// TestLostLeaseIsCountedOnce loses a lease twice: the worker gives it up while the servers are silent, and they then open a new session.
+// TestLostLeaseIsCountedOnce checks that a new session does not count again a lease that the worker has given up.
 func TestLostLeaseIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startFake(t)
