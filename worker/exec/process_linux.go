@@ -19,7 +19,20 @@ func groupProcesses(leader int) processes {
 	})
 }
 
-// allProcesses is like groupProcesses, but also finds the programs that have left a script's group, such as timeout(1).
+// sessionProcesses lists the live processes in the session of a process. Unlike a script's group, its session includes the programs that
+// start a new group, such as timeout(1).
+func sessionProcesses(member int) processes {
+	wanted, err := unix.Getsid(member)
+	if err != nil {
+		return nil
+	}
+	return listProcesses(func(pid int) bool {
+		session, err := unix.Getsid(pid)
+		return err == nil && session == wanted
+	})
+}
+
+// allProcesses lists all live processes except the worker.
 func allProcesses() processes {
 	return listProcesses(func(pid int) bool { return pid != os.Getpid() })
 }
@@ -79,9 +92,8 @@ func killTree(root int) {
 	stopped := map[int]bool{}
 	for more := true; more; {
 		more = false
-		all := allProcesses()
-		for pid := range all {
-			if all.descends(pid, root) && !stopped[pid] && syscall.Kill(pid, syscall.SIGSTOP) == nil {
+		for _, pid := range allProcesses().descendants(root) {
+			if !stopped[pid] && syscall.Kill(pid, syscall.SIGSTOP) == nil {
 				stopped[pid], more = true, true
 			}
 		}

@@ -8,6 +8,8 @@ import "net"
 
 func groupProcesses(int) processes { return nil }
 
+func sessionProcesses(int) processes { return nil }
+
 func allProcesses() processes { return nil }
 
 func killTree(int) {}

@@ -31,9 +31,15 @@ func (all processes) ancestry(pid int) (line []*process) {
 	return line
 }
 
-// descends reports whether a process is a descendant of another.
-func (all processes) descends(pid, ancestor int) bool {
-	return pid != ancestor && slices.Contains(all.ancestry(pid), all[ancestor])
+// descendants returns the IDs of a process's descendants, each before its children.
+func (all processes) descendants(root int) []int {
+	generation := map[int]int{} // 1 for a child of root
+	for pid := range all {
+		if n := slices.Index(all.ancestry(pid), all[root]); n > 0 {
+			generation[pid] = n
+		}
+	}
+	return slices.SortedFunc(maps.Keys(generation), func(a, b int) int { return generation[a] - generation[b] })
 }
 
 // jobs tracks the step commands of a script, to tell whether its other jobs are still working.
@@ -143,18 +149,18 @@ func piped(from, to *process) bool {
 	return from.stdout == to.stdin && strings.HasPrefix(to.stdin, "pipe:")
 }
 
-// signalChildren sends a signal to the program that a step command is running, and to its descendants. It reports whether there is one.
-func (c *command) signalChildren(signal os.Signal) (found bool) {
-	all, _ := c.snapshot()
-	for pid := range all {
-		if !all.descends(pid, c.pid) {
-			continue
-		}
-		found = true
+// signalChildren sends a signal to the program that a step command is running, and to its descendants, except those that have left the
+// session with setsid. It reports whether there is such a program.
+//
+// Invariant: a parent gets the signal before its children. A shell whose child ended first would start its next command, or exit without
+// running its trap.
+func (c *command) signalChildren(signal os.Signal) bool {
+	pids := sessionProcesses(c.pid).descendants(c.pid)
+	for _, pid := range pids {
 		if p, err := os.FindProcess(pid); err == nil {
 			_ = p.Signal(signal) // fails only if it has exited
 			_ = p.Release()
 		}
 	}
-	return found
+	return len(pids) > 0
 }
