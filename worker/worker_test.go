@@ -211,32 +211,42 @@ func TestFreshSessionLosesLeases(t *testing.T) {
 	})
 }
 
+// expireLease runs a task and silences the servers until the worker cancels its handler, which then blocks until release is closed. It
+// returns the worker and its new stream, which has not been welcomed yet.
+func expireLease(t *testing.T, release <-chan struct{}) (*running, *fakeStream) {
+	t.Helper()
+	f := startFake(t)
+	cause := make(chan error, 1)
+	w := run(t, f, worker.Config{}, func(w *worker.Worker) {
+		w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
+			<-ctx.Done()
+			cause <- context.Cause(ctx)
+			<-release
+			return nil
+		})
+	})
+	s := f.accept(t)
+	s.welcome(session, time.Minute, false)
+	s.give("slow", 1)
+	w.awaitBegun(s, 1)
+	s.end <- status.Error(codes.Unavailable, "broken")
+
+	s = f.accept(t)
+	s.silence()
+	s.welcome(session, 200*time.Millisecond, false)
+	s = f.accept(t) // the worker abandoned the stream and reconnected
+	if err := receive(t, cause); !errors.Is(err, worker.ErrLeaseLost) {
+		t.Errorf("cancelled with %v, want ErrLeaseLost", err)
+	}
+	return w, s
+}
+
 // TestSilentServerExpiresLeases checks that the worker cancels its handlers if the servers are silent for the session TTL. It still sends
 // their outcomes, which the servers accept or refuse.
 func TestSilentServerExpiresLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := startFake(t)
-		cause, release := make(chan error, 1), make(chan struct{})
-		w := run(t, f, worker.Config{}, func(w *worker.Worker) {
-			w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
-				<-ctx.Done()
-				cause <- context.Cause(ctx)
-				<-release
-				return nil
-			})
-		})
-		s := f.accept(t)
-		s.welcome(session, time.Minute, false)
-		s.give("slow", 1)
-		w.awaitBegun(s, 1)
-		s.end <- status.Error(codes.Unavailable, "broken")
-		s = f.accept(t)
-		s.silence()
-		s.welcome(session, 200*time.Millisecond, false)
-		s = f.accept(t) // the worker abandoned the stream and reconnected
-		if err := receive(t, cause); !errors.Is(err, worker.ErrLeaseLost) {
-			t.Errorf("cancelled with %v, want ErrLeaseLost", err)
-		}
+		release := make(chan struct{})
+		w, s := expireLease(t, release)
 		s.welcome(session, time.Minute, false)
 		close(release)
 		s.outcome(1)
@@ -250,31 +260,9 @@ func TestSilentServerExpiresLeases(t *testing.T) {
 // TestLostLeaseIsCountedOnce checks that a new session does not count again a lease that the worker has given up.
 func TestLostLeaseIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := startFake(t)
-		cause, release := make(chan error, 1), make(chan struct{})
+		release := make(chan struct{})
 		defer close(release)
-		w := run(t, f, worker.Config{}, func(w *worker.Worker) {
-			w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
-				<-ctx.Done()
-				cause <- context.Cause(ctx)
-				<-release
-				return nil
-			})
-		})
-		s := f.accept(t)
-		s.welcome(session, time.Minute, false)
-		s.give("slow", 1)
-		w.awaitBegun(s, 1)
-		s.end <- status.Error(codes.Unavailable, "broken")
-
-		s = f.accept(t)
-		s.silence()
-		s.welcome(session, 200*time.Millisecond, false)
-		s = f.accept(t) // the worker abandoned the stream and reconnected
-		if err := receive(t, cause); !errors.Is(err, worker.ErrLeaseLost) {
-			t.Errorf("cancelled with %v, want ErrLeaseLost", err)
-		}
-
+		w, s := expireLease(t, release)
 		s.welcome(session+1, time.Minute, true)
 		s.await("one handler fewer", func(seen *seen) bool { return seen.capacity == 15 })
 		if lost := w.Stats().Lost; lost != 1 {
