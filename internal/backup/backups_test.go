@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"filippo.io/age"
@@ -245,6 +246,7 @@ func fake(err error, agreed *archive.Agreed, reason string) Source {
 		return &State{
 			Manifest: archive.Manifest{
 				Kind: archive.Full, ClusterID: "c", Timeline: archive.Timeline0, Index: 7, Hash: archive.HashText(1), StateTime: time.Now(),
+				NodeID: "n2",
 			},
 			Size: 5, Reader: from, Close: func() {},
 			Verdict: func(context.Context) (*archive.Agreed, string, error) { return agreed, reason, nil },
@@ -292,6 +294,31 @@ func TestSaveFailureHandling(t *testing.T) {
 	if err != nil || saved.Reason != "nobody answers" || saved.Manifest.Agreed != nil {
 		t.Errorf("%+v, %v", saved, err)
 	}
+}
+
+// TestInterruptedSaveNamesTheMember stops the only member during the transfer, so that the remaining attempts cannot connect.
+func TestInterruptedSaveNamesTheMember(t *testing.T) {
+	b := directory(t)
+	synctest.Test(t, func(t *testing.T) {
+		var retried []string
+		o := opts()
+		o.Retrying = func(err error) { retried = append(retried, err.Error()) }
+		refused := status.Error(codes.Unavailable, "connection refused")
+		stopping := func(ctx context.Context) (*State, error) {
+			if len(retried) > 0 {
+				return nil, refused
+			}
+			return fake(io.ErrUnexpectedEOF, agreed, "")(ctx)
+		}
+
+		_, err := Save(t.Context(), stopping, b, o)
+		if want := "the transfer from member n2 was interrupted: unexpected EOF"; len(retried) != 4 || retried[0] != want {
+			t.Errorf("got the retries %q, want four, the first with %q", retried, want)
+		}
+		if want := "no backup was saved in 5 attempts"; !errors.Is(err, refused) || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %v, want %q and the last error", err, want)
+		}
+	})
 }
 
 // TestSaveToFullBucketLeavesNoObject checks that a failed upload returns an error and stores nothing, and that a later one succeeds.

@@ -61,8 +61,11 @@ var ErrNotAgreed = errors.New("the members do not agree on the state")
 func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Saved, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := saveOnce(ctx, from, to, o)
-		if err == nil || attempt == saveAttempts || !isTransient(err) || ctx.Err() != nil {
+		if err == nil || !isTransient(err) || ctx.Err() != nil {
 			return s, err
+		}
+		if attempt == saveAttempts {
+			return Saved{}, fmt.Errorf("no backup was saved in %d attempts (check that the members are running and reachable): %w", attempt, err)
 		}
 		if o.Retrying != nil {
 			o.Retrying(err)
@@ -100,6 +103,9 @@ func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions)
 		defer context.AfterFunc(writing, cancel)() // the member's stream must end too
 		return s.write(ctx, w, state, to, o)
 	})
+	if isTransient(err) {
+		return Saved{}, fmt.Errorf("the transfer from member %s was interrupted: %w", state.Manifest.NodeID, err)
+	}
 	if err != nil {
 		return Saved{}, err
 	}
