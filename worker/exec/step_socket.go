@@ -141,6 +141,10 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	_ = c.send(s.script.response(req, c.ran.Load(), output, err)) // fails if the command was killed
 	if isCandidate && err == nil {
 		s.script.awaitCandidate(ctx, req.Name)
+		// Closing the connection ends run, which may still have to signal the program of a loser.
+		c.running.Lock()
+		conn.Close()
+		c.running.Unlock()
 	}
 }
 
@@ -152,6 +156,7 @@ type connection struct {
 	killed  atomic.Bool // the outcome of a program that has timed out is still unread
 	// stoppable means that a graceful cancellation or a lost race sends SIGTERM to the program.
 	stoppable bool
+	running   sync.Mutex // held by run
 
 	sending sync.Mutex // guards out, which an abandoned run may still use
 	out     *json.Encoder
@@ -183,6 +188,8 @@ func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc, repe
 
 // run implements runCommand. At a shutdown, it still waits for the program, which receives the signal too and may finish.
 func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, error) {
+	c.running.Lock()
+	defer c.running.Unlock()
 	if c.ran.Store(true); c.killed.Swap(false) {
 		<-c.outcome
 	}
