@@ -19,8 +19,8 @@ func groupProcesses(leader int) processes {
 	})
 }
 
-// sessionProcesses lists the live processes in the session of a process. Unlike a script's group, its session includes the programs that
-// start a new group, such as timeout(1).
+// sessionProcesses lists the live processes in the same session as member. This includes programs such as timeout(1), which start their own
+// process group.
 func sessionProcesses(member int) processes {
 	wanted, err := unix.Getsid(member)
 	if err != nil {
@@ -59,12 +59,16 @@ func listProcesses(wanted func(pid int) bool) processes {
 
 // readProcess returns nil if the process has ended.
 func readProcess(pid int) *process {
+	const flagsField = 9 - 3 // see proc_pid_stat(5)
+	const forkNoExec = 0x40  // PF_FORKNOEXEC in linux/sched.h
 	name, fields := readStat(pid)
-	if len(fields) < 2 || fields[0] == "Z" {
+	if len(fields) <= flagsField || fields[0] == "Z" {
 		return nil
 	}
 	p := &process{pid: pid, name: name, running: fields[0] == "R" || fields[0] == "D"}
 	p.parent, _ = strconv.Atoi(fields[1])
+	flags, _ := strconv.ParseUint(fields[flagsField], 10, 64)
+	p.executed = flags&forkNoExec == 0
 	p.stdin, _ = os.Readlink("/proc/" + strconv.Itoa(pid) + "/fd/0") // empty if it is closed
 	p.stdout, _ = os.Readlink("/proc/" + strconv.Itoa(pid) + "/fd/1")
 	return p

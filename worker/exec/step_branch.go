@@ -17,6 +17,7 @@ type process struct {
 	pid, parent   int
 	name          string
 	running       bool
+	executed      bool   // it has called exec since it was forked
 	stdin, stdout string // such as /dev/null or pipe:[123]
 }
 
@@ -150,17 +151,22 @@ func piped(from, to *process) bool {
 }
 
 // signalChildren sends a signal to the program that a step command is running, and to its descendants, except those that have left the
-// session with setsid. It reports whether there is such a program.
+// session with setsid. It reports whether the program has started.
 //
 // Invariant: a parent gets the signal before its children. A shell whose child ended first would start its next command, or exit without
 // running its trap.
 func (c *command) signalChildren(signal os.Signal) bool {
-	pids := sessionProcesses(c.pid).descendants(c.pid)
+	all := sessionProcesses(c.pid)
+	pids := all.descendants(c.pid)
+	// Before Go starts its first program, it forks a short-lived child to test the kernel's support for pidfd.
+	if !slices.ContainsFunc(pids, func(pid int) bool { return all[pid].executed }) {
+		return false
+	}
 	for _, pid := range pids {
 		if p, err := os.FindProcess(pid); err == nil {
 			_ = p.Signal(signal) // fails only if it has exited
 			_ = p.Release()
 		}
 	}
-	return len(pids) > 0
+	return true
 }
