@@ -211,8 +211,8 @@ func TestFreshSessionLosesLeases(t *testing.T) {
 	})
 }
 
-// expireLease runs a task and silences the servers until the worker cancels its handler, which then blocks until release is closed. It
-// returns the worker and its new stream, which has not been welcomed yet.
+// expireLease runs a task, and stops the servers from responding until the worker cancels its handler. The handler then blocks until release
+// is closed. expireLease returns the worker and its new stream, which has not yet received a welcome message.
 func expireLease(t *testing.T, release <-chan struct{}) (*running, *fakeStream) {
 	t.Helper()
 	f := startFake(t)

@@ -313,7 +313,7 @@ func TestInterruptedSaveNamesTheMember(t *testing.T) {
 
 		_, err := Save(t.Context(), stopping, b, o)
 		if want := "the transfer from member n2 was interrupted: unexpected EOF"; len(retried) != 4 || retried[0] != want {
-			t.Errorf("got the retries %q, want four, the first with %q", retried, want)
+			t.Errorf("got retries %q, want 4, starting with %q", retried, want)
 		}
 		if want := "no backup was saved in 5 attempts"; !errors.Is(err, refused) || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("got %v, want %q and the last error", err, want)

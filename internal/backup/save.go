@@ -65,7 +65,8 @@ func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Sa
 			return s, err
 		}
 		if attempt == saveAttempts {
-			return Saved{}, fmt.Errorf("no backup was saved in %d attempts (check that the members are running and reachable): %w", attempt, err)
+			const advice = "check the members, and list several in --addr"
+			return Saved{}, fmt.Errorf("no backup was saved in %d attempts (%s): %w", attempt, advice, err)
 		}
 		if o.Retrying != nil {
 			o.Retrying(err)
