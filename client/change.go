@@ -20,8 +20,9 @@ type Change struct {
 	Err   error  `json:"-"`
 }
 
-// Cancel cancels unfinished tasks, and notifies the workers of running ones. Like all methods that change several tasks, it returns one
-// Change per task, in order, and a PartialError if any was refused.
+// Cancel cancels unfinished tasks, and notifies the workers of running ones. Like all methods that
+// change several tasks, it returns one Change per task, in order, and a PartialError if any was
+// refused.
 func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
 	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: id})
@@ -29,8 +30,9 @@ func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
 	})
 }
 
-// CancelGracefully is like Cancel, but gives a task that is running, or is known to use steps, the grace period to compensate: its handler
-// gets steps.ErrTaskCancelled from a step or wait. It requires feature level 6.
+// CancelGracefully is like Cancel, but gives a task that is running, or is known to use steps, the
+// grace period to compensate: its handler gets steps.ErrTaskCancelled from a step or wait. It
+// requires feature level 6.
 func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids ...string) ([]Change, error) {
 	if err := c.requireLevel6(ctx, "a graceful cancellation"); err != nil {
 		return nil, err
@@ -41,7 +43,8 @@ func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids 
 	})
 }
 
-// Retry makes dead letters and scheduled tasks pending immediately. For a finished task, it enqueues a new task and sets NewID.
+// Retry makes dead letters and scheduled tasks pending immediately. For a finished task, it
+// enqueues a new task and sets NewID.
 func (c *Client) Retry(ctx context.Context, ids ...string) ([]Change, error) {
 	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.tasks.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: id})
@@ -58,9 +61,10 @@ type Correction struct {
 	Timeout  *time.Duration // timeout for each attempt; 0 uses the queue's default
 }
 
-// Correct changes tasks and retries them. A live task is changed in place: it keeps its ID, dependencies, workflow, batch, keys and
-// schedule. A blocked task stays blocked, and a running task is refused with ErrState. A finished task is enqueued again. In every case,
-// NewID is the task that will run.
+// Correct changes tasks and retries them. A live task is changed in place: it keeps its ID,
+// dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running
+// task is refused with ErrState. A finished task is enqueued again. In every case, NewID is the
+// task that will run.
 func (c *Client) Correct(ctx context.Context, corrections ...Correction) ([]Change, error) {
 	return correct(ctx, corrections, func(some []*rowlockv1.Correction, id string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.tasks.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: some, RequestId: id})
@@ -68,8 +72,9 @@ func (c *Client) Correct(ctx context.Context, corrections ...Correction) ([]Chan
 	})
 }
 
-// Edit changes live tasks as Correct does, but does not retry them: a delayed task keeps its run time, and a dead letter stays a dead
-// letter. Running and finished tasks are refused with ErrState. It requires feature level 5.
+// Edit changes live tasks as Correct does, but does not retry them: a delayed task keeps its run
+// time, and a dead letter stays a dead letter. Running and finished tasks are refused with
+// ErrState. It requires feature level 5.
 func (c *Client) Edit(ctx context.Context, corrections ...Correction) ([]Change, error) {
 	return correct(ctx, corrections, func(some []*rowlockv1.Correction, id string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.tasks.EditTasks(ctx, &rowlockv1.EditTasksRequest{Corrections: some, RequestId: id})
@@ -98,8 +103,8 @@ func (c *Client) Delete(ctx context.Context, ids ...string) ([]Change, error) {
 	return c.deleteTasks(ctx, rowlockv1.Task_unspecified, ids)
 }
 
-// DeleteInState is like Delete, but refuses the tasks that are in any other state with ErrState. For example, it spares a dead letter that
-// was retried after it had been listed.
+// DeleteInState is like Delete, but refuses the tasks that are in any other state with ErrState.
+// For example, it spares a dead letter that was retried after it had been listed.
 func (c *Client) DeleteInState(ctx context.Context, state State, ids ...string) ([]Change, error) {
 	if state.proto() == rowlockv1.Task_unspecified {
 		return nil, fmt.Errorf("%w: %q is not a task state", ErrInvalid, state)

@@ -15,17 +15,18 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// codecConn is a connection that encodes the payloads and results in unary requests. It covers the whole API, including calls through the
-// generated stubs.
+// codecConn is a connection that encodes the payloads and results in unary requests. It covers the
+// whole API, including calls through the generated stubs.
 type codecConn struct {
 	grpc.ClientConnInterface
 	codec Codec
-	// decodes enables decoding of responses. Data that cannot be decoded is left unchanged. Client's own methods use Client.task instead,
-	// which also reports the error.
+	// decodes enables decoding of responses. Data that cannot be decoded is left unchanged. Client's
+	// own methods use Client.task instead, which also reports the error.
 	decodes bool
 }
 
-// withCodec returns the pool wrapped in the configured codec. Calls are compared before the codec, whose output may be random.
+// withCodec returns the pool wrapped in the configured codec. Calls are compared before the codec,
+// whose output may be random.
 func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
 	if empty, ok := p.config.Codec.(*keyring.Keyring); ok && empty.IsEmpty() {
 		return namedConn{p, p}
@@ -149,7 +150,8 @@ func plainPayload(t *rowlockv1.NewTask) (err error) {
 	return err
 }
 
-// plainBytes serializes a JSON value as the servers would. Like them, it rejects a request that sets both the bytes and the value.
+// plainBytes serializes a JSON value as the servers would. Like them, it rejects a request that
+// sets both the bytes and the value.
 func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
 	if v == nil {
 		return data, nil
@@ -169,8 +171,8 @@ func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
 // placeholders are the strings that the servers expand when a schedule enqueues its task.
 var placeholders = [...]string{"{{nominal_time}}", "{{nominal_unix}}", "{{nominal_date}}", "{{schedule}}"}
 
-// scheduleTasks returns all task templates of a schedule in a fixed order, including batch callbacks and the tasks of a workflow or batch.
-// Elements may be nil.
+// scheduleTasks returns all task templates of a schedule in a fixed order, including batch
+// callbacks and the tasks of a workflow or batch. Elements may be nil.
 func scheduleTasks(s interface {
 	GetTask() *rowlockv1.NewTask
 	GetWorkflow() *rowlockv1.ScheduledWorkflow
@@ -181,8 +183,8 @@ func scheduleTasks(s interface {
 	return append(append(tasks, s.GetWorkflow().GetTasks()...), b.GetTasks()...)
 }
 
-// schedule encodes the payloads of a schedule's tasks. If the stored schedule has the same payload, its encoding is reused. Otherwise a
-// random nonce would make an identical put look like a change.
+// schedule encodes the payloads of a schedule's tasks. If the stored schedule has the same payload,
+// its encoding is reused. Otherwise a random nonce would make an identical put look like a change.
 func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
 	plain := make([][]byte, len(tasks)) // the original payloads, for the tasks that are encoded here
 	some := false
@@ -228,8 +230,9 @@ func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv
 	return nil
 }
 
-// hiddenPlaceholder returns a placeholder of plain that the servers cannot expand in the encoded task, or "". It tries the expansion,
-// because a placeholder may stay visible in data that must not change, such as signed data.
+// hiddenPlaceholder returns a placeholder of plain that the servers cannot expand in the encoded
+// task, or "". It tries the expansion, because a placeholder may stay visible in data that must not
+// change, such as signed data.
 func (c *codecConn) hiddenPlaceholder(ctx context.Context, encoded *rowlockv1.NewTask, plain []byte) string {
 	for _, p := range placeholders {
 		if !bytes.Contains(plain, []byte(p)) {
@@ -244,7 +247,8 @@ func (c *codecConn) hiddenPlaceholder(ctx context.Context, encoded *rowlockv1.Ne
 	return ""
 }
 
-// corrections encodes the new payloads of existing tasks. It looks up each task, because the codec subject contains its kind.
+// corrections encodes the new payloads of existing tasks. It looks up each task, because the codec
+// subject contains its kind.
 func (c *codecConn) corrections(ctx context.Context, list []*rowlockv1.Correction) error {
 	for _, x := range list {
 		plain, err := plainBytes("payload", x.GetPayload(), x.GetPayloadJson())
@@ -268,7 +272,8 @@ func (c *codecConn) corrections(ctx context.Context, list []*rowlockv1.Correctio
 	return nil
 }
 
-// imports encodes the data that is not encoded yet. A task may come from an export of the stored data, or from a client that decoded it.
+// imports encodes the data that is not encoded yet. A task may come from an export of the stored
+// data, or from a client that decoded it.
 func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	type field struct {
 		subject string

@@ -31,19 +31,22 @@ const (
 
 // Config configures a Client. The zero value connects to a server on the local machine.
 type Config struct {
-	// Addrs are the API addresses of some or all members, as host:port or host. The default is [DefaultAddr]. Behind a reverse proxy, an
-	// address may end in a path prefix: example.com:443/rowlock. HTTPS_PROXY and NO_PROXY apply, except to loopback addresses.
-	// The socket of an embedded server is unix:PATH, and needs no credentials.
+	// Addrs are the API addresses of some or all members, as host:port or host. The default is
+	// [DefaultAddr]. Behind a reverse proxy, an address may end in a path prefix:
+	// example.com:443/rowlock. HTTPS_PROXY and NO_PROXY apply, except to loopback addresses. The
+	// socket of an embedded server is unix:PATH, and needs no credentials.
 	Addrs []string
 	// Name is the producer name shown to operators. The default is the host name.
 	Name string
-	// OneShot suits programs that make a few requests and exit. Each request carries its own ID, so the servers do not have to keep a
-	// producer session.
+	// OneShot suits programs that make a few requests and exit. Each request carries its own ID, so
+	// the servers do not have to keep a producer session.
 	OneShot bool
-	// RetryFor limits how long a call retries while servers are unavailable or overloaded, across all its requests. The default is 30 s,
-	// and a negative value disables retries. The call's context also applies.
+	// RetryFor limits how long a call retries while servers are unavailable or overloaded, across all
+	// its requests. The default is 30 s, and a negative value disables retries. The call's context
+	// also applies.
 	RetryFor time.Duration
-	// AttemptTimeout is how long to wait for one server to respond to an Enqueue before trying the next. The default is 10 s.
+	// AttemptTimeout is how long to wait for one server to respond to an Enqueue before trying the
+	// next. The default is 10 s.
 	AttemptTimeout time.Duration
 	// InFlight is the maximum number of concurrent Enqueue requests, 1 to 16. The default is 4.
 	InFlight int
@@ -52,18 +55,19 @@ type Config struct {
 	TransportCredentials credentials.TransportCredentials
 	// CallCredentials, such as Token, are sent with every request. They are optional.
 	CallCredentials credentials.PerRPCCredentials
-	// Dial opens the connections to the members, for example through a tunnel or a network in memory. If it is set, HTTPS_PROXY does
-	// not apply. The default is TCP.
+	// Dial opens the connections to the members, for example through a tunnel or a network in memory.
+	// If it is set, HTTPS_PROXY does not apply. The default is TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary request, which interceptors see.
-	// Otherwise frequent small requests use a dedicated connection, which is faster.
+	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary
+	// request, which interceptors see. Otherwise frequent small requests use a dedicated connection,
+	// which is faster.
 	DialOptions []grpc.DialOption
 	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent unchanged.
 	Codec Codec
 	// Middleware wraps every enqueue. The first element is the outermost.
 	Middleware []Middleware
-	// Logger receives messages about lost connections, and warnings about schedules. If nil, only those warnings and a failure to make the
-	// first connection are logged, to slog.Default().
+	// Logger receives messages about lost connections, and warnings about schedules. If nil, only
+	// those warnings and a failure to make the first connection are logged, to slog.Default().
 	Logger *slog.Logger
 }
 
@@ -138,8 +142,9 @@ func completeAddr(addr string) (string, error) {
 	return net.JoinHostPort(host, defaultPort), nil
 }
 
-// Token returns credentials that send an API token with every request. The function is called for each request, so a rotated token takes
-// effect immediately. Tokens require TLS unless allowPlaintext is true.
+// Token returns credentials that send an API token with every request. The function is called for
+// each request, so a rotated token takes effect immediately. Tokens require TLS unless
+// allowPlaintext is true.
 func Token(token func() (string, error), allowPlaintext bool) *TokenCredentials {
 	return &TokenCredentials{token: token, plaintext: allowPlaintext}
 }

@@ -10,16 +10,17 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// KeyLimits are the limits of one fair key. They replace the queue's KeyMaxRunning and KeyRate, whether they are higher or lower. If a
-// limit is zero, the queue's applies.
+// KeyLimits are the limits of one fair key. They replace the queue's KeyMaxRunning and KeyRate,
+// whether they are higher or lower. If a limit is zero, the queue's applies.
 type KeyLimits struct {
 	FairKey    string
 	MaxRunning int
 	Rate       RateLimit
 }
 
-// SetKeyLimits replaces both limits of up to 1,000 fair keys atomically, and leaves other keys unchanged. To clear a key's limits, set only
-// its FairKey. It creates the queue if necessary, and requires feature level 9.
+// SetKeyLimits replaces both limits of up to 1,000 fair keys atomically, and leaves other keys
+// unchanged. To clear a key's limits, set only its FairKey. It creates the queue if necessary, and
+// requires feature level 9.
 func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimits) error {
 	req := &rowlockv1.SetKeyLimitsRequest{Name: queue, RequestId: requestID(ctx)}
 	for _, k := range keys {
@@ -35,10 +36,12 @@ func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimit
 	return err
 }
 
-// KeyQuery selects fair keys. By default, it selects those that have pending or running tasks, a hold, their own limits or an open
-// circuit breaker, and orders them by their pending tasks, most first.
+// KeyQuery selects fair keys. By default, it selects those that have pending or running tasks, a
+// hold, their own limits or an open circuit breaker, and orders them by their pending tasks, most
+// first.
 type KeyQuery struct {
-	// Only is held, limited or breaker, to select the keys that have a hold, their own limits or an open breaker, ordered by name.
+	// Only is held, limited or breaker, to select the keys that have a hold, their own limits or an
+	// open breaker, ordered by name.
 	Only string
 	// FairKey selects exactly this key, even if it is not in use.
 	FairKey string
@@ -56,7 +59,8 @@ type KeyPage struct {
 	Holds []Hold `json:"holds,omitempty"`
 	// NextCursor is empty on the last page.
 	NextCursor string `json:"next_cursor,omitempty"`
-	// Approximate reports that a key was skipped. That key has fewer than twice as many pending tasks as the last one listed.
+	// Approximate reports that a key was skipped. That key has fewer than twice as many pending tasks
+	// as the last one listed.
 	Approximate bool `json:"approximate,omitempty"`
 	// Breakers has, on the first page, the open circuit breakers of up to 1,000 kinds.
 	Breakers []Breaker `json:"breakers,omitempty"`

@@ -11,10 +11,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ScheduleHealth reports whether a schedule does its job. A run is the task, workflow or batch of one tick or trigger.
+// ScheduleHealth reports whether a schedule does its job. A run is the task, workflow or batch of
+// one tick or trigger.
 type ScheduleHealth struct {
-	// Verdict is ok, new, unknown, paused or finished, or one of the unhealthy verdicts failing, overdue, blocked, no_worker and stopped.
-	// It is unknown if the server is too old to report it.
+	// Verdict is ok, new, unknown, paused or finished, or one of the unhealthy verdicts failing,
+	// overdue, blocked, no_worker and stopped. It is unknown if the server is too old to report it.
 	Verdict   string `json:"verdict"`
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`
@@ -22,19 +23,22 @@ type ScheduleHealth struct {
 	// LastRun may be unfinished. It and LastSuccess are nil if there is none.
 	LastRun     *ScheduleRun `json:"last_run,omitempty"`
 	LastSuccess *ScheduleRun `json:"last_success,omitempty"`
-	// Usual is the median duration of the recent successful runs, or 0. Slow reports that an unfinished run or the last run takes far
-	// longer.
+	// Usual is the median duration of the recent successful runs, or 0. Slow reports that an
+	// unfinished run or the last run takes far longer.
 	Usual time.Duration `json:"-"` // JSON has usual_seconds
 	Slow  bool          `json:"slow,omitempty"`
-	// RecentRuns has up to 20 runs and series of skipped or missed ticks, newest first. LostTicks counts such ticks since LastRun.
+	// RecentRuns has up to 20 runs and series of skipped or missed ticks, newest first. LostTicks
+	// counts such ticks since LastRun.
 	RecentRuns []ScheduleRun `json:"recent_runs,omitempty"`
 	LostTicks  int           `json:"lost_ticks,omitempty"`
-	// Since is, for an unhealthy schedule, when the run failed, or else the time of the tick that Reason is about.
+	// Since is, for an unhealthy schedule, when the run failed, or else the time of the tick that
+	// Reason is about.
 	Since time.Time `json:"since,omitzero"`
-	// LatestProblemAt is, for an unhealthy schedule, when its newest problem arose. Pass it to Schedules.Acknowledge.
+	// LatestProblemAt is, for an unhealthy schedule, when its newest problem arose. Pass it to
+	// Schedules.Acknowledge.
 	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
-	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is paused, if its author or reason
-	// is known.
+	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is
+	// paused, if its author or reason is known.
 	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
 	Pause           *OperatorNote `json:"pause,omitempty"`
 }
@@ -58,7 +62,8 @@ func (h ScheduleHealth) MarshalJSON() ([]byte, error) {
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
 type ScheduleRun struct {
 	NominalAt time.Time `json:"nominal_at,omitzero"`
-	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and skipped or missed for a series.
+	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and
+	// skipped or missed for a series.
 	Outcome    string `json:"outcome"`
 	TaskID     string `json:"task_id,omitempty"`
 	WorkflowID string `json:"workflow_id,omitempty"`
@@ -80,21 +85,23 @@ func (r ScheduleRun) MarshalJSON() ([]byte, error) {
 	}{plain(r), r.Duration.Seconds()})
 }
 
-// SucceedWithin reports the schedule as overdue if a run has not succeeded within d, at least 1 s, of its tick. It does not stop a run.
+// SucceedWithin reports the schedule as overdue if a run has not succeeded within d, at least 1 s,
+// of its tick. It does not stop a run.
 func SucceedWithin(d time.Duration) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.DeadlineSeconds = d.Seconds(); return nil }
 }
 
-// Unhealthy is like List, but yields only the schedules that need attention. Servers that are too old to report health return all
-// schedules, with the verdict unknown.
+// Unhealthy is like List, but yields only the schedules that need attention. Servers that are too
+// old to report health return all schedules, with the verdict unknown.
 func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true})
 	})
 }
 
-// Acknowledge stops the alerts of an unhealthy schedule until its next problem. seen is the LatestProblemAt of the health that you saw. If
-// the schedule has had another problem since, the call fails with the reason failed_again. The reason is optional, and has up to 256 bytes.
+// Acknowledge stops the alerts of an unhealthy schedule until its next problem. seen is the
+// LatestProblemAt of the health that you saw. If the schedule has had another problem since, the
+// call fails with the reason failed_again. The reason is optional, and has up to 256 bytes.
 func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time, reason string) error {
 	req := &rowlockv1.AcknowledgeScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)}
 	if !seen.IsZero() {
@@ -106,16 +113,16 @@ func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time,
 
 // QueueHealth reports whether a queue's tasks start.
 type QueueHealth struct {
-	// Verdict is ok, paused, limited or busy, or one of the unhealthy verdicts no_worker and stuck. It is unknown if the server is too old
-	// to report it.
+	// Verdict is ok, paused, limited or busy, or one of the unhealthy verdicts no_worker and stuck.
+	// It is unknown if the server is too old to report it.
 	Verdict   string `json:"verdict"`
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`
 	TaskID    string `json:"task_id,omitempty"` // the task that Reason is about, if any
 	Code      string `json:"code,omitempty"`    // why that task is not running, as in Reason.Code
 
-	// FailingWarning is set if all attempts have failed for 15 minutes, and HungWarning if tasks are due and no running task has
-	// shown progress for 30 minutes. They do not affect the verdict.
+	// FailingWarning is set if all attempts have failed for 15 minutes, and HungWarning if tasks are
+	// due and no running task has shown progress for 30 minutes. They do not affect the verdict.
 	FailingWarning string `json:"failing_warning,omitempty"`
 	HungWarning    string `json:"hung_warning,omitempty"`
 	// BreakerWarning is set if the circuit breaker of a kind has been open for 15 minutes.
@@ -126,7 +133,8 @@ type QueueHealth struct {
 type WorkerFailures struct {
 	WorkerID string `json:"worker_id"`
 	Tasks    uint64 `json:"tasks"`
-	// Labels include the pool. They are known while the worker is connected, and usually for a while afterward.
+	// Labels include the pool. They are known while the worker is connected, and usually for a while
+	// afterward.
 	Labels    map[string]string `json:"labels,omitempty"`
 	SessionID uint64            `json:"session_id,omitempty"` // 0 if the worker is not connected
 }

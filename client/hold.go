@@ -12,8 +12,9 @@ import (
 // UntilLifted is the duration of a hold that lasts until Queues.Lift ends it.
 const UntilLifted time.Duration = math.MaxInt64
 
-// HoldTarget selects the tasks of a queue that a hold covers, including those that are enqueued later. Exactly one field must be set, so an
-// empty FairKey or Kind is an error and never selects other tasks.
+// HoldTarget selects the tasks of a queue that a hold covers, including those that are enqueued
+// later. Exactly one field must be set, so an empty FairKey or Kind is an error and never selects
+// other tasks.
 type HoldTarget struct {
 	FairKey    string `json:"fair_key,omitempty"`
 	NoFairKey  bool   `json:"no_fair_key,omitempty"` // the tasks without a fair key
@@ -60,12 +61,13 @@ type Hold struct {
 	TaskID string    `json:"task_id,omitempty"`
 }
 
-// Hold keeps the target's tasks from starting for d, which must be positive or UntilLifted. They are still accepted, keep their order and
-// use no attempt, but their time to live keeps running. Running tasks continue. The reason can have up to 256 bytes, and everyone who may
-// observe the queue can read it. Hold creates the queue if necessary, and requires feature level 9.
+// Hold keeps the target's tasks from starting for d, which must be positive or UntilLifted. They
+// are still accepted, keep their order and use no attempt, but their time to live keeps running.
+// Running tasks continue. The reason can have up to 256 bytes, and everyone who may observe the
+// queue can read it. Hold creates the queue if necessary, and requires feature level 9.
 //
-// It returns the hold that is now in force, which is an earlier one if that ends later. To shorten a hold, lift it first. The result is
-// zero if the hold has already ended.
+// It returns the hold that is now in force, which is an earlier one if that ends later. To shorten
+// a hold, lift it first. The result is zero if the hold has already ended.
 func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d time.Duration, reason string) (*Hold, error) {
 	t, err := target.proto()
 	if err != nil {
@@ -85,8 +87,9 @@ func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d tim
 	return one[Hold](resp.GetHold(), err)
 }
 
-// Lift ends the hold on a target, regardless of who set it, closes its circuit breaker, and reports whether it had either.
-// Holds on other targets remain, even if they cover the same tasks. It requires feature level 9.
+// Lift ends the hold on a target, regardless of who set it, closes its circuit breaker, and reports
+// whether it had either. Holds on other targets remain, even if they cover the same tasks. It
+// requires feature level 9.
 func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool, error) {
 	t, err := target.proto()
 	if err != nil {

@@ -36,7 +36,8 @@ type QueueInfo struct {
 	HistoryBytes uint64 `json:"history_bytes"`
 	// Workers is the number of connected workers that serve the queue.
 	Workers int `json:"workers"`
-	// LiveBytes is the payload size of live tasks, excluding dead letters. QueueSettings.MaxBytes limits it.
+	// LiveBytes is the payload size of live tasks, excluding dead letters. QueueSettings.MaxBytes
+	// limits it.
 	LiveBytes uint64 `json:"live_bytes"`
 	// JournalBytes is the size of their journals. Get sets it if the queue has MaxBytes.
 	JournalBytes uint64      `json:"journal_bytes,omitempty"`
@@ -51,8 +52,9 @@ func (q *QueueInfo) complete(*rowlockv1.Queue) {
 	q.Health.Verdict = cmp.Or(q.Health.Verdict, "unknown")
 }
 
-// QueueSettings holds a queue's task defaults and limits. A zero field selects the built-in default: 25 attempts, 3 worker deaths, no
-// timeout, no time to live, a backoff of 1 s doubling up to 1 h, and retention of finished tasks for 24 h or up to 1 GiB.
+// QueueSettings holds a queue's task defaults and limits. A zero field selects the built-in
+// default: 25 attempts, 3 worker deaths, no timeout, no time to live, a backoff of 1 s doubling up
+// to 1 h, and retention of finished tasks for 24 h or up to 1 GiB.
 type QueueSettings struct {
 	MaxAttempts     int
 	MaxWorkerDeaths int
@@ -62,37 +64,43 @@ type QueueSettings struct {
 	Retention       time.Duration
 	RetentionBytes  uint64
 	RetentionTasks  uint64
-	// MaxRunning limits the running tasks of the queue, and KeyMaxRunning those of each fair key. Zero is unlimited.
+	// MaxRunning limits the running tasks of the queue, and KeyMaxRunning those of each fair key.
+	// Zero is unlimited.
 	MaxRunning    int
 	KeyMaxRunning int
 	// Rate limits the start rate of the queue, and KeyRate that of each fair key. Zero is unlimited.
 	Rate    RateLimit
 	KeyRate RateLimit
-	// FairWeights is the number of tasks leased per turn for each fair key, 1 to 1,000. The default is 1. The key "" applies to tasks
-	// without a key.
+	// FairWeights is the number of tasks leased per turn for each fair key, 1 to 1,000. The default
+	// is 1. The key "" applies to tasks without a key.
 	FairWeights map[string]int
-	// PriorityAging is the waiting time that is equivalent to one priority level. Zero means strict priority.
+	// PriorityAging is the waiting time that is equivalent to one priority level. Zero means strict
+	// priority.
 	PriorityAging time.Duration
 	// StickyWait is how long a task waits for the worker of its sticky key. The default is 5 s.
 	StickyWait time.Duration
-	// MaxTasks limits the live tasks, excluding dead letters, and MaxBytes their total payload size. Further tasks are refused with
-	// ErrQueueFull. Zero is unlimited.
+	// MaxTasks limits the live tasks, excluding dead letters, and MaxBytes their total payload size.
+	// Further tasks are refused with ErrQueueFull. Zero is unlimited.
 	MaxTasks uint64
 	MaxBytes uint64
-	// DeadLetterQueue is the queue that receives this queue's dead letters. If empty, they stay in this queue.
+	// DeadLetterQueue is the queue that receives this queue's dead letters. If empty, they stay in
+	// this queue.
 	DeadLetterQueue string
-	// DeadLetterRetention is how long the dead letters in this queue are kept. If zero, they stay. Members of workflows and batches never
-	// expire.
+	// DeadLetterRetention is how long the dead letters in this queue are kept. If zero, they stay.
+	// Members of workflows and batches never expire.
 	DeadLetterRetention time.Duration
-	// KeepStepValues makes the tasks that finish in this queue keep the values of their steps, up to 1 MiB for each task. Otherwise they keep
-	// only checkpoints and values of up to 256 bytes.
+	// KeepStepValues makes the tasks that finish in this queue keep the values of their steps, up to
+	// 1 MiB for each task. Otherwise they keep only checkpoints and values of up to 256 bytes.
 	KeepStepValues bool
-	// Fairness says what the fair keys share. The default is FairnessTurns, which QueueInfo reports as empty.
+	// Fairness says what the fair keys share. The default is FairnessTurns, which QueueInfo reports
+	// as empty.
 	Fairness Fairness
-	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks that a signal or a child has woken,
-	// new children, and tasks whose parents have finished. It requires feature level 11.
+	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks
+	// that a signal or a child has woken, new children, and tasks whose parents have finished. It
+	// requires feature level 11.
 	BegunFirst bool
-	// Breaker says which tasks share a circuit breaker. The default is BreakerOff, which QueueInfo reports as empty.
+	// Breaker says which tasks share a circuit breaker. The default is BreakerOff, which QueueInfo
+	// reports as empty.
 	Breaker BreakerMode
 }
 
@@ -103,8 +111,8 @@ type Fairness string
 const (
 	// FairnessTurns shares the starts: the keys take turns.
 	FairnessTurns Fairness = "turns"
-	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer. A queue with a Rate keeps turns. It requires feature
-	// level 11.
+	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer. A queue with a
+	// Rate keeps turns. It requires feature level 11.
 	FairnessTime Fairness = "time"
 )
 
@@ -124,8 +132,9 @@ func (f Fairness) proto() *rowlockv1.QueueSettings_Fairness {
 	return rowlockv1.QueueSettings_Fairness(number).Enum()
 }
 
-// RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period. One period
-// can therefore have up to Tasks+Burst-1 starts. To stay within Tasks in every period, set Burst to 1.
+// RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after
+// an idle period. One period can therefore have up to Tasks+Burst-1 starts. To stay within Tasks in
+// every period, set Burst to 1.
 type RateLimit struct {
 	Tasks int           // 1 to 1,000,000; 0 is unlimited
 	Per   time.Duration // 1 ms to 24 h; the default is 1 s
@@ -189,7 +198,8 @@ type Queues struct {
 // Queues returns the queue API.
 func (c *Client) Queues() Queues { return Queues{c, c.queues} }
 
-// Page returns up to limit queues (1 to 1,000; default 100), ordered by name, and the next cursor, which is empty on the last page.
+// Page returns up to limit queues (1 to 1,000; default 100), ordered by name, and the next cursor,
+// which is empty on the last page.
 func (q Queues) Page(ctx context.Context, cursor string, limit int) ([]*QueueInfo, string, error) {
 	resp, err := q.service.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Cursor: cursor, Limit: bounded(limit)})
 	return onePage[QueueInfo](resp.GetQueues(), resp.GetNextCursor(), err)
@@ -206,8 +216,9 @@ func (q Queues) Get(ctx context.Context, name string) (*QueueInfo, error) {
 	return one[QueueInfo](resp.GetQueue(), err)
 }
 
-// Set changes the settings listed in fields, by their API names such as max_attempts, timeout_seconds or backoff. Without fields, it
-// changes all non-zero settings. It creates the queue if necessary.
+// Set changes the settings listed in fields, by their API names such as max_attempts,
+// timeout_seconds or backoff. Without fields, it changes all non-zero settings. It creates the
+// queue if necessary.
 func (q Queues) Set(ctx context.Context, name string, s QueueSettings, fields ...string) (*QueueInfo, error) {
 	if s.Fairness != "" && s.Fairness.proto() == nil {
 		return nil, &Error{Code: codes.InvalidArgument, Message: fmt.Sprintf("Fairness must be turns or time, not %q", s.Fairness)}
@@ -245,8 +256,9 @@ func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
 	return resp.GetTasks(), err
 }
 
-// Delete deletes a queue with its settings and finished tasks. It returns ErrState if the queue has live tasks, including dead letters, or
-// is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
+// Delete deletes a queue with its settings and finished tasks. It returns ErrState if the queue has
+// live tasks, including dead letters, or is another queue's dead-letter queue. Enqueueing to the
+// same name creates the queue again.
 func (q Queues) Delete(ctx context.Context, name string) error {
 	resp, err := q.service.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)})
 	if warning := resp.GetWarning(); warning != "" {

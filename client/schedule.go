@@ -22,8 +22,8 @@ type ScheduleInfo struct {
 	TimeZone   string `json:"time_zone,omitempty" api:"spec.time_zone"` // empty means UTC
 	// Description says in English when the schedule fires. Older servers omit it.
 	Description string `json:"description,omitempty"`
-	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a mistyped placeholder, and earlier
-	// runs that fail with an outdated definition.
+	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a
+	// mistyped placeholder, and earlier runs that fail with an outdated definition.
 	Warnings []string `json:"warnings,omitempty" api:"-"`
 	// Jitter is the maximum delay of a tick after its nominal time.
 	Jitter  time.Duration `json:"-" api:"spec.jitter"` // JSON has jitter_seconds
@@ -39,9 +39,9 @@ type ScheduleInfo struct {
 	Overlap Overlap       `json:"overlap"`
 	// HistoryTicks is the minimum number of ticks kept in the history.
 	HistoryTicks int `json:"history_ticks"`
-	// MaxRuns stops the schedule after that many ticks have enqueued a task, and MaxFailures after that many consecutive dead letters. Zero
-	// is unlimited. Runs and Failures are the current counts, if the limits are set. Ended is max_runs or max_failures once a limit is
-	// reached.
+	// MaxRuns stops the schedule after that many ticks have enqueued a task, and MaxFailures after
+	// that many consecutive dead letters. Zero is unlimited. Runs and Failures are the current
+	// counts, if the limits are set. Ended is max_runs or max_failures once a limit is reached.
 	MaxRuns     int    `json:"max_runs,omitempty"`
 	MaxFailures int    `json:"max_failures,omitempty"`
 	Runs        int    `json:"runs,omitempty"`
@@ -49,20 +49,22 @@ type ScheduleInfo struct {
 	Ended       string `json:"ended,omitempty"`
 	Paused      bool   `json:"paused"`
 	Revision    uint64 `json:"revision"` // the number of puts
-	// NextAt is the nominal time of the next tick, and NextDueAt includes its jitter. NextTimes has up to five upcoming ticks; lists omit
-	// it.
+	// NextAt is the nominal time of the next tick, and NextDueAt includes its jitter. NextTimes has
+	// up to five upcoming ticks; lists omit it.
 	NextAt    time.Time   `json:"next_at,omitzero"`
 	NextDueAt time.Time   `json:"next_due_at,omitzero"`
 	NextTimes []time.Time `json:"next_times,omitempty"`
 	// QueuedAt is the nominal time of the tick that is waiting for earlier tasks.
 	QueuedAt time.Time `json:"queued_at,omitzero"`
-	// LiveTasks is the number of unfinished tasks, excluding backfills. LiveTaskIDs lists them, oldest first; lists omit it.
+	// LiveTasks is the number of unfinished tasks, excluding backfills. LiveTaskIDs lists them,
+	// oldest first; lists omit it.
 	LiveTasks   int      `json:"live_tasks"`
 	LiveTaskIDs []string `json:"live_task_ids,omitempty"`
 	// LiveWorkflowIDs and LiveBatchIDs are the workflows and batches counted in LiveTasks.
 	LiveWorkflowIDs []string `json:"live_workflow_ids,omitempty"`
 	LiveBatchIDs    []string `json:"live_batch_ids,omitempty"`
-	// GroupTasks is the number of tasks in each tick's workflow or batch, or 0 for a single-task schedule.
+	// GroupTasks is the number of tasks in each tick's workflow or batch, or 0 for a single-task
+	// schedule.
 	GroupTasks int       `json:"group_tasks,omitempty" api:"-"`
 	CreatedAt  time.Time `json:"created_at,omitzero"`
 	UpdatedAt  time.Time `json:"updated_at,omitzero"` // the time of the last put
@@ -117,7 +119,8 @@ const (
 	OverlapAllow     Overlap = "allow"     // the tick enqueues another task, up to 1,000 unfinished ones
 	OverlapQueueOne  Overlap = "queue_one" // the tick waits for the earlier tasks; further ticks are skipped meanwhile
 	OverlapTerminate Overlap = "terminate" // the tick cancels the earlier tasks and fires immediately
-	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the latest waiting tick fires.
+	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the
+	// latest waiting tick fires.
 	OverlapCancel Overlap = "cancel"
 	// OverlapReplaceWaiting enqueues another task, and cancels the earlier tasks that have not started.
 	OverlapReplaceWaiting Overlap = "replace_waiting"
@@ -138,7 +141,8 @@ type ScheduleTick struct {
 	// Reason is the machine-readable cause of a skipped tick, and Message is its human-readable form.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
-	// MissedTicks is the number of consecutive missed ticks, up to LastNominalAt. A value above 1,000 is a lower bound.
+	// MissedTicks is the number of consecutive missed ticks, up to LastNominalAt. A value above 1,000
+	// is a lower bound.
 	MissedTicks   int       `json:"missed_ticks,omitempty"`
 	LastNominalAt time.Time `json:"last_nominal_at,omitzero"`
 }
@@ -161,10 +165,12 @@ type Schedules struct {
 // Schedules returns the schedule API.
 func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warnings} }
 
-// Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron expression with five or six fields, @hourly,
-// @daily, @weekly, @monthly, @yearly, or an interval such as "@every 90s". Each tick enqueues a task with args, after expanding
-// {{nominal_time}}, {{nominal_unix}}, {{nominal_date}} and {{schedule}} in their JSON and the unique key. Use TaskOptions to set the task's
-// options. The server's warnings are in the result, and are logged to [Config].Logger unless the put is a preview.
+// Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron
+// expression with five or six fields, @hourly, @daily, @weekly, @monthly, @yearly, or an interval
+// such as "@every 90s". Each tick enqueues a task with args, after expanding {{nominal_time}},
+// {{nominal_unix}}, {{nominal_date}} and {{schedule}} in their JSON and the unique key. Use
+// TaskOptions to set the task's options. The server's warnings are in the result, and are logged to
+// [Config].Logger unless the put is a preview.
 func (s Schedules) Put(ctx context.Context, name, expression string, args Args, options ...ScheduleOption) (*ScheduleInfo, error) {
 	t, err := build(args, nil)
 	if err != nil {
@@ -173,8 +179,9 @@ func (s Schedules) Put(ctx context.Context, name, expression string, args Args, 
 	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Task: t}, options)
 }
 
-// PutWorkflow is like Put, but each tick atomically enqueues a graph. Its tasks can depend only on each other. A run counts as unfinished
-// while any of its tasks is, and as failed if it has a dead letter.
+// PutWorkflow is like Put, but each tick atomically enqueues a graph. Its tasks can depend only on
+// each other. A run counts as unfinished while any of its tasks is, and as failed if it has a dead
+// letter.
 func (s Schedules) PutWorkflow(ctx context.Context, name, expression string, g *Graph, options ...ScheduleOption) (*ScheduleInfo, error) {
 	tasks, err := g.build()
 	if err != nil {
@@ -183,7 +190,8 @@ func (s Schedules) PutWorkflow(ctx context.Context, name, expression string, g *
 	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Workflow: &rowlockv1.ScheduledWorkflow{Name: g.name, Tasks: tasks}}, options)
 }
 
-// PutBatch is like Put, but each tick atomically creates, fills and closes a batch. The batch has no IdleTimeout.
+// PutBatch is like Put, but each tick atomically creates, fills and closes a batch. The batch has
+// no IdleTimeout.
 func (s Schedules) PutBatch(ctx context.Context, name, expression string, b NewBatch, tasks []NewTask, options ...ScheduleOption) (*ScheduleInfo, error) {
 	batch := &rowlockv1.ScheduledBatch{Name: b.Name}
 	for i, t := range tasks {
@@ -238,8 +246,8 @@ func (s Schedules) Get(ctx context.Context, name string) (*ScheduleInfo, error) 
 	return one[ScheduleInfo](resp.GetSchedule(), err)
 }
 
-// Page returns up to limit schedules (1 to 1,000; default 100) whose names start with prefix, ordered by name, and the next cursor, which
-// is empty on the last page.
+// Page returns up to limit schedules (1 to 1,000; default 100) whose names start with prefix,
+// ordered by name, and the next cursor, which is empty on the last page.
 func (s Schedules) Page(ctx context.Context, prefix, cursor string, limit int) ([]*ScheduleInfo, string, error) {
 	return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)})
 }
@@ -249,17 +257,20 @@ func (s Schedules) page(ctx context.Context, req *rowlockv1.ListSchedulesRequest
 	return onePage[ScheduleInfo](resp.GetSchedules(), resp.GetNextCursor(), err)
 }
 
-// List iterates over the schedules whose names start with prefix, ordered by name. It stops after the first error.
+// List iterates over the schedules whose names start with prefix, ordered by name. It stops after
+// the first error.
 func (s Schedules) List(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) { return s.Page(ctx, prefix, cursor, 0) })
 }
 
-// Pause pauses a schedule. Ticks during the pause are ignored: they neither fire later nor count as missed.
+// Pause pauses a schedule. Ticks during the pause are ignored: they neither fire later nor count as
+// missed.
 func (s Schedules) Pause(ctx context.Context, name string) error {
 	return s.PauseWithReason(ctx, name, "")
 }
 
-// PauseWithReason is like Pause, and records a reason of up to 256 bytes in the audit log and in the schedule's Health.
+// PauseWithReason is like Pause, and records a reason of up to 256 bytes in the audit log and in
+// the schedule's Health.
 func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) error {
 	resp, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)})
 	if warning := resp.GetWarning(); warning != "" {
@@ -282,8 +293,9 @@ func (s Schedules) Resume(ctx context.Context, name string) error {
 	return err
 }
 
-// Trigger fires a schedule now, even if it is paused, and returns the ID of the task, workflow or batch. The overlap policy applies, so the
-// call may be refused while an earlier task is unfinished. An empty ID without an error means that the tick is waiting for earlier tasks.
+// Trigger fires a schedule now, even if it is paused, and returns the ID of the task, workflow or
+// batch. The overlap policy applies, so the call may be refused while an earlier task is
+// unfinished. An empty ID without an error means that the tick is waiting for earlier tasks.
 func (s Schedules) Trigger(ctx context.Context, name string) (id string, err error) {
 	resp, err := s.service.TriggerSchedule(ctx, &rowlockv1.TriggerScheduleRequest{Name: name, RequestId: requestID(ctx)})
 	return cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId()), err
@@ -306,13 +318,14 @@ type Backfilled struct {
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`
 	Err        error  `json:"-" api:"error"`
-	// History is what the schedule's history said of the tick before the call: fired, not_fired, or unknown if it does not reach back that
-	// far. Servers before 0.8.0 leave it empty.
+	// History is what the schedule's history said of the tick before the call: fired, not_fired, or
+	// unknown if it does not reach back that far. Servers before 0.8.0 leave it empty.
 	History string `json:"history,omitempty"`
 }
 
-// Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy. It returns one result per
-// tick, oldest first, and a PartialError if any task was refused.
+// Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the
+// overlap policy. It returns one result per tick, oldest first, and a PartialError if any task was
+// refused.
 func (s Schedules) Backfill(ctx context.Context, name string, b Backfill) ([]Backfilled, error) {
 	to := b.To
 	if to.IsZero() {
@@ -336,8 +349,8 @@ func (s Schedules) Backfill(ctx context.Context, name string, b Backfill) ([]Bac
 	return out, partial.orNil()
 }
 
-// HistoryPage returns up to limit ticks of a schedule (1 to 1,000; default 100), newest first, and the next cursor, which is empty on the
-// last page.
+// HistoryPage returns up to limit ticks of a schedule (1 to 1,000; default 100), newest first, and
+// the next cursor, which is empty on the last page.
 func (s Schedules) HistoryPage(ctx context.Context, name, cursor string, limit int) ([]*ScheduleTick, string, error) {
 	resp, err := s.service.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{Name: name, Cursor: cursor, Limit: bounded(limit)})
 	return onePage[ScheduleTick](resp.GetTicks(), resp.GetNextCursor(), err)

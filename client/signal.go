@@ -11,16 +11,19 @@ import (
 // SignalReceipt is the result of sending a signal or a message.
 type SignalReceipt struct {
 	TaskID string `json:"task_id"`
-	// Duplicate reports that the task already had a message with this ID or, for Signal, a signal of this name.
+	// Duplicate reports that the task already had a message with this ID or, for Signal, a signal of
+	// this name.
 	Duplicate bool `json:"duplicate"`
-	// Queued reports that a duplicate signal has another payload, and is kept for the next wait with its name.
+	// Queued reports that a duplicate signal has another payload, and is kept for the next wait with
+	// its name.
 	Queued bool `json:"queued,omitempty"`
 	// Started reports that SendOrStart enqueued the task.
 	Started bool `json:"started,omitempty"`
 }
 
-// Signal sends a named signal to a task, which keeps it even if it is not waiting yet. A []byte payload is sent unchanged, nil is an empty
-// payload, and any other value is sent as JSON. The error is ErrSignalTooLate if the wait has timed out or the task has finished.
+// Signal sends a named signal to a task, which keeps it even if it is not waiting yet. A []byte
+// payload is sent unchanged, nil is an empty payload, and any other value is sent as JSON. The
+// error is ErrSignalTooLate if the wait has timed out or the task has finished.
 func (c *Client) Signal(ctx context.Context, id, name string, payload any) (SignalReceipt, error) {
 	return c.signal(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: name}, payload)
 }
@@ -42,14 +45,16 @@ func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, p
 // SendOption configures Send, SendByKey and SendOrStart.
 type SendOption func(*rowlockv1.SignalTaskRequest)
 
-// MessageID identifies a message, in up to 256 bytes. A task ignores a message with the ID of one of its last 1,000. The default is the
-// call's request ID, which is random unless the context is from WithRequestID.
+// MessageID identifies a message, in up to 256 bytes. A task ignores a message with the ID of one
+// of its last 1,000. The default is the call's request ID, which is random unless the context is
+// from WithRequestID.
 func MessageID(id string) SendOption {
 	return func(r *rowlockv1.SignalTaskRequest) { r.MessageId = id }
 }
 
-// Send appends a message to one of a task's mailboxes, from which steps.Receive takes them in order. The payload is as for Signal. The
-// error is ErrMailboxFull if the task has too many unreceived messages, and ErrSignalTooLate if it has finished. It requires feature level 6.
+// Send appends a message to one of a task's mailboxes, from which steps.Receive takes them in
+// order. The payload is as for Signal. The error is ErrMailboxFull if the task has too many
+// unreceived messages, and ErrSignalTooLate if it has finished. It requires feature level 6.
 func (c *Client) Send(ctx context.Context, id, mailbox string, payload any, options ...SendOption) (SignalReceipt, error) {
 	return c.send(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: mailbox}, payload, options)
 }
@@ -59,8 +64,9 @@ func (c *Client) SendByKey(ctx context.Context, queue, uniqueKey, mailbox string
 	return c.send(ctx, &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: mailbox}, payload, options)
 }
 
-// SendOrStart is like Send, for the task that holds the unique key of start, which must have the option Unique. If there is none, it
-// enqueues start with the message, atomically. Config.Middleware applies to start in either case.
+// SendOrStart is like Send, for the task that holds the unique key of start, which must have the
+// option Unique. If there is none, it enqueues start with the message, atomically.
+// Config.Middleware applies to start in either case.
 func (c *Client) SendOrStart(ctx context.Context, start NewTask, mailbox string, payload any, options ...SendOption) (SignalReceipt, error) {
 	var receipt SignalReceipt
 	_, err := around(c.config.Middleware, func(ctx context.Context, tasks []NewTask) ([]Receipt, error) {

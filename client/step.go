@@ -15,9 +15,11 @@ import (
 type Step struct {
 	// Number increases in the order in which entries were written.
 	Number int `json:"number"`
-	// Position increases in the order in which the handler reached the entries. It is 0 for a signal that it has not waited for.
+	// Position increases in the order in which the handler reached the entries. It is 0 for a signal
+	// that it has not waited for.
 	Position int `json:"position,omitempty"`
-	// Kind is step, checkpoint, sleep, signal, child, race, or message for a message that has not been received.
+	// Kind is step, checkpoint, sleep, signal, child, race, or message for a message that has not
+	// been received.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// State is pending, done, failed, timed_out or cancelled.
@@ -25,8 +27,8 @@ type Step struct {
 	// Value is the step's result, the checkpoint, the signal's payload or the child's result.
 	Value      []byte `json:"value,omitempty"`
 	ValueBytes int    `json:"value_bytes,omitempty"` // as stored
-	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps only its small values and
-	// its checkpoints, unless its queue has KeepStepValues.
+	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps
+	// only its small values and its checkpoints, unless its queue has KeepStepValues.
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Error        string    `json:"error,omitempty"`
 	StartedAt    time.Time `json:"started_at,omitzero"`
@@ -37,16 +39,19 @@ type Step struct {
 	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
 	// Attempt is the number of the attempt that failed, for a step that waits for its retry.
 	Attempt int `json:"attempt,omitempty"`
-	// Backoff reports whether a sleep named "NAME (retry)" is the backoff of the step NAME. It is nil for other entries.
+	// Backoff reports whether a sleep named "NAME (retry)" is the backoff of the step NAME. It is nil
+	// for other entries.
 	Backoff *bool `json:"backoff,omitempty"`
 	// Supplied reports that the step's result came from CompleteStep.
 	Supplied bool `json:"supplied,omitempty"`
-	// SaveNumber is the number of the checkpoint's stored save within the run that made it, or 0 if the worker did not report it.
+	// SaveNumber is the number of the checkpoint's stored save within the run that made it, or 0 if
+	// the worker did not report it.
 	SaveNumber uint64 `json:"save_number,omitempty"`
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
-	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a retry may undo it. Reopened reports that a
-	// retry has asked for that, and the next attempt decides.
+	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a
+	// retry may undo it. Reopened reports that a retry has asked for that, and the next attempt
+	// decides.
 	Provisional bool `json:"provisional,omitempty"`
 	Reopened    bool `json:"reopened,omitempty"`
 	// Interrupted reports that the handler received a graceful cancellation at this entry.
@@ -64,7 +69,8 @@ type Step struct {
 	ValueErr error `json:"-" api:"-"`
 }
 
-// Decode unmarshals the JSON value into value. A *Bytes receives the stored bytes. An omitted value is an error.
+// Decode unmarshals the JSON value into value. A *Bytes receives the stored bytes. An omitted value
+// is an error.
 func (s Step) Decode(value any) error {
 	if s.ValueErr != nil {
 		return fmt.Errorf("the value can't be decoded: %w", s.ValueErr)
@@ -96,9 +102,10 @@ func (t *TaskInfo) journal() *rowlockv1.Journal {
 	return j
 }
 
-// EntrySubject returns the codec subject for the value and the error detail of a journal entry. Apart from a child's result, it has no task
-// ID: the sender of a signal may not know the ID, and retries and imports can copy a journal to a new one. A message has the subject of its
-// mailbox, whichever entry receives it.
+// EntrySubject returns the codec subject for the value and the error detail of a journal entry.
+// Apart from a child's result, it has no task ID: the sender of a signal may not know the ID, and
+// retries and imports can copy a journal to a new one. A message has the subject of its mailbox,
+// whichever entry receives it.
 func EntrySubject(e *rowlockv1.JournalEntry) string {
 	switch e.GetKind() {
 	case rowlockv1.JournalEntry_child:
@@ -122,7 +129,8 @@ func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []St
 	return steps
 }
 
-// Steps returns the whole journal of a live or finished task, or ErrNotFound. OmitPayload omits the values.
+// Steps returns the whole journal of a live or finished task, or ErrNotFound. OmitPayload omits the
+// values.
 func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([]Step, error) {
 	var read rowlockv1.GetTaskRequest
 	for _, o := range options {
@@ -144,16 +152,18 @@ func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([
 	}
 }
 
-// RetryFromStep removes the named entry and those that the handler reached later, and retries the task. It keeps received signals other
-// than the named one, and cancels removed children. It returns the ID of the task that will run, which is new if the task had finished.
-// A running task is refused with ErrState.
+// RetryFromStep removes the named entry and those that the handler reached later, and retries the
+// task. It keeps received signals other than the named one, and cancels removed children. It
+// returns the ID of the task that will run, which is new if the task had finished. A running task
+// is refused with ErrState.
 func (c *Client) RetryFromStep(ctx context.Context, id, name string) (string, error) {
 	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, RequestId: requestID(ctx)})
 	return resp.GetTaskId(), err
 }
 
-// RetryOnlyStep is like RetryFromStep, but repeats only the named entry, and keeps all others. A failed child is retried, or its result is
-// taken if it has completed since. It requires feature level 6.
+// RetryOnlyStep is like RetryFromStep, but repeats only the named entry, and keeps all others. A
+// failed child is retried, or its result is taken if it has completed since. It requires feature
+// level 6.
 func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, error) {
 	if err := c.requireLevel6(ctx, "a retry of only one step"); err != nil {
 		return "", err
@@ -162,11 +172,13 @@ func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, er
 	return resp.GetTaskId(), err
 }
 
-// CompleteStep supplies the result of a step that keeps failing, and the task continues without running that step. A []byte result is sent
-// unchanged, nil is an empty result, and any other value is sent as JSON. It requires feature level 9.
+// CompleteStep supplies the result of a step that keeps failing, and the task continues without
+// running that step. A []byte result is sent unchanged, nil is an empty result, and any other value
+// is sent as JSON. It requires feature level 9.
 //
-// The step must be waiting for its retry, or have a final failure after which the handler has not continued. Otherwise the error is
-// ErrState, as it is for a running or finished task. A dead letter is retried, unless another of its steps has such a failure.
+// The step must be waiting for its retry, or have a final failure after which the handler has not
+// continued. Otherwise the error is ErrState, as it is for a running or finished task. A dead
+// letter is retried, unless another of its steps has such a failure.
 func (c *Client) CompleteStep(ctx context.Context, id, name string, result any) error {
 	data, err := bytesOrJSON(result)
 	if err != nil {
@@ -192,8 +204,8 @@ func bytesOrJSON(value any) ([]byte, error) {
 	return json.Marshal(value)
 }
 
-// Child returns the API's form of a task that is spawned as a child. queue applies if neither the arguments nor the options name one.
-// Config.Codec and Config.Middleware are not applied.
+// Child returns the API's form of a task that is spawned as a child. queue applies if neither the
+// arguments nor the options name one. Config.Codec and Config.Middleware are not applied.
 func (t NewTask) Child(queue string) (*rowlockv1.NewTask, error) {
 	if t.Args == nil {
 		return nil, refuse("a task without Args")

@@ -30,7 +30,8 @@ const (
 // StreamEvent is an event in the stream of a step.
 type StreamEvent struct {
 	Type StreamEventType
-	// Position is where to resume after this event. It has only digits and dots, so it can be the ID of a server-sent event.
+	// Position is where to resume after this event. It has only digits and dots, so it can be the ID
+	// of a server-sent event.
 	Position string
 	// Text is set for StreamText. It is valid UTF-8.
 	Text string
@@ -38,12 +39,14 @@ type StreamEvent struct {
 	Result Step
 }
 
-// Stream iterates over the text that a step writes to steps.Stream, and ends with the step's result. Pass "" as after to start at the
-// beginning, or the Position of an event to resume after it. It waits for a step that has not started, and across leader changes, until
-// ctx is done. A step that has already finished yields only its result, as does any step below feature level 10.
+// Stream iterates over the text that a step writes to steps.Stream, and ends with the step's
+// result. Pass "" as after to start at the beginning, or the Position of an event to resume after
+// it. It waits for a step that has not started, and across leader changes, until ctx is done. A
+// step that has already finished yields only its result, as does any step below feature level 10.
 //
-// It stops after the first error, which is ErrNotFound if the task does not exist or is deleted. If the step will have no result, the
-// error is an *Error with the Reason step_failed, step_cancelled, step_forgotten, task_ended or value_omitted.
+// It stops after the first error, which is ErrNotFound if the task does not exist or is deleted. If
+// the step will have no result, the error is an *Error with the Reason step_failed, step_cancelled,
+// step_forgotten, task_ended or value_omitted.
 func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*StreamEvent, error] {
 	return func(yield func(*StreamEvent, error) bool) {
 		req := &rowlockv1.ReadStreamRequest{TaskId: id, Step: step, After: after, WaitSeconds: waitCall.Seconds()}
@@ -91,7 +94,8 @@ func (c *Client) streamEvent(ctx context.Context, id string, e *rowlockv1.Stream
 	return out, nil
 }
 
-// pollResult replaces ReadStream for a server before 0.8.0. It returns nil if the step may still get a result.
+// pollResult replaces ReadStream for a server before 0.8.0. It returns nil if the step may still
+// get a result.
 func (c *Client) pollResult(ctx context.Context, req *rowlockv1.ReadStreamRequest) (*rowlockv1.ReadStreamResponse, error) {
 	t, err := c.Get(ctx, req.GetTaskId(), OmitPayload()) // before the steps, so that an ended task's steps are final
 	if err != nil {

@@ -60,15 +60,17 @@ type TaskInfo struct {
 	// UniqueWindow is how long the unique key stays taken after the task is enqueued.
 	UniqueWindow time.Duration `json:"-"` // JSON has unique_window_seconds
 	TraceContext string        `json:"trace_context,omitempty"`
-	// Attempt is the number of leases that have counted as attempts. RetryCount is the number of failed attempts.
+	// Attempt is the number of leases that have counted as attempts. RetryCount is the number of
+	// failed attempts.
 	Attempt         int    `json:"attempt"`
 	MaxAttempts     int    `json:"max_attempts"`
 	RetryCount      int    `json:"retry_count"`
 	WorkerDeaths    int    `json:"worker_deaths"`
 	MaxWorkerDeaths int    `json:"max_worker_deaths"`
 	WorkerID        string `json:"worker_id,omitempty"` // the worker that holds or last held the lease
-	// EnqueuedAt is when the task was accepted, and RunAt when it becomes pending. ExpiresAt is when it is dead-lettered if it has not
-	// started. HeartbeatAt is the time of the worker's last progress report.
+	// EnqueuedAt is when the task was accepted, and RunAt when it becomes pending. ExpiresAt is when
+	// it is dead-lettered if it has not started. HeartbeatAt is the time of the worker's last
+	// progress report.
 	EnqueuedAt  time.Time     `json:"enqueued_at,omitzero"`
 	RunAt       time.Time     `json:"run_at,omitzero"`
 	StartedAt   time.Time     `json:"started_at,omitzero"`
@@ -78,9 +80,11 @@ type TaskInfo struct {
 	Timeout     time.Duration `json:"-"` // per attempt; JSON has timeout_seconds
 	Result      []byte        `json:"result,omitempty"`
 	Errors      []TaskError   `json:"errors,omitempty"` // oldest first
-	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter. For a cancelled task, it is cancelled,
-	// replaced, superseded (by the next tick of its schedule), expired (an imported job), dependency_failed or not_needed (by the outcome
-	// of a parent), parent_cancelled or grace_expired. For a suspended task, it is sleeping, waiting_for_signal or waiting_for_children.
+	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter.
+	// For a cancelled task, it is cancelled, replaced, superseded (by the next tick of its schedule),
+	// expired (an imported job), dependency_failed or not_needed (by the outcome of a parent),
+	// parent_cancelled or grace_expired. For a suspended task, it is sleeping, waiting_for_signal or
+	// waiting_for_children.
 	Reason    string        `json:"reason,omitempty"`
 	Progress  *Progress     `json:"progress,omitempty"`
 	RetryOf   string        `json:"retry_of,omitempty"`
@@ -92,7 +96,8 @@ type TaskInfo struct {
 	NominalAt time.Time `json:"nominal_at,omitzero"`
 	// Fingerprint is equal for errors that differ only in numbers, names and locations.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	// OriginQueue is the queue in which a dead letter failed, if it was moved to a dead-letter queue. A retry moves it back.
+	// OriginQueue is the queue in which a dead letter failed, if it was moved to a dead-letter queue.
+	// A retry moves it back.
 	OriginQueue string `json:"origin_queue,omitempty"`
 	// Dependencies lists all parents of the task. OnParentFailure is dead_letter or cancel.
 	Dependencies    []Dependency `json:"dependencies,omitempty"`
@@ -100,54 +105,60 @@ type TaskInfo struct {
 	// WorkflowID is the task's workflow, and Ref is its name in that workflow.
 	WorkflowID string `json:"workflow_id,omitempty"`
 	Ref        string `json:"ref,omitempty"`
-	// BatchID is the task's batch. For a callback, CallbackOf is the batch that enqueued it, and Callback is on_success, on_death or
-	// on_complete.
+	// BatchID is the task's batch. For a callback, CallbackOf is the batch that enqueued it, and
+	// Callback is on_success, on_death or on_complete.
 	BatchID    string `json:"batch_id,omitempty"`
 	CallbackOf string `json:"callback_of,omitempty"`
 	Callback   string `json:"callback,omitempty"`
 	// OnFailure is the task's failure handler, or nil. Failure is nil unless the task is a failure task.
 	OnFailure *FailureHandler `json:"on_failure,omitempty"`
 	Failure   *FailedTask     `json:"failure,omitempty"`
-	// GiveUpAt is when the GiveUpAfter period ends. It is zero once a graceful cancellation has been requested.
+	// GiveUpAt is when the GiveUpAfter period ends. It is zero once a graceful cancellation has been
+	// requested.
 	GiveUpAfter time.Duration `json:"-"` // JSON has give_up_after_seconds
 	GiveUpAt    time.Time     `json:"give_up_at,omitzero"`
 	// Cost is how many starts the task counts as under a rate. 0 means the default, 1.
 	Cost int `json:"cost,omitempty"`
 	// SpawnedBy is the task that spawned this one as a child.
 	SpawnedBy string `json:"spawned_by,omitempty"`
-	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them, unless the payload is omitted.
-	// Client.Steps returns all.
+	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them,
+	// unless the payload is omitted. Client.Steps returns all.
 	StepCount int    `json:"step_count,omitempty" api:"journal.total"`
 	Steps     []Step `json:"steps,omitempty" api:"-"`
-	// WaitingFor lists the signals and mailboxes that a suspended task waits for, at most 100. Unreceived is the number of accepted signals
-	// and messages that the handler has not received.
+	// WaitingFor lists the signals and mailboxes that a suspended task waits for, at most 100.
+	// Unreceived is the number of accepted signals and messages that the handler has not received.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	Unreceived int      `json:"unreceived,omitempty"`
-	// FailingStep is the last failed attempt of a step that is still being retried, or nil. StepErrors has the most recent errors after
-	// which a step was retried, oldest first.
+	// FailingStep is the last failed attempt of a step that is still being retried, or nil.
+	// StepErrors has the most recent errors after which a step was retried, oldest first.
 	StepErrors  []TaskError `json:"step_errors,omitempty"`
 	FailingStep *TaskError  `json:"failing_step,omitempty"`
-	// RunningStep is the oldest step whose function is running, as the worker last reported it, or nil. Lists omit it.
+	// RunningStep is the oldest step whose function is running, as the worker last reported it, or
+	// nil. Lists omit it.
 	RunningStep *RunningStep `json:"running_step,omitempty"`
-	// StepRetryAt is when the earliest backoff of a step ends, if the task is suspended and waits for one.
+	// StepRetryAt is when the earliest backoff of a step ends, if the task is suspended and waits for
+	// one.
 	StepRetryAt time.Time `json:"step_retry_at,omitzero"`
-	// MissedSteps names up to 10 recorded steps that the handler had not reached when it last suspended or completed.
+	// MissedSteps names up to 10 recorded steps that the handler had not reached when it last
+	// suspended or completed.
 	MissedSteps []string `json:"missed_steps,omitempty"`
 	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
 	CancelAt        time.Time `json:"cancel_at,omitzero"`
 	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it
-	// KeyPrefix starts the idempotency keys of the task's steps, if its ID does not. Iterations has the current iteration of each name prefix
-	// that a checkpoint has forgotten. MessageDigests identify recent messages, so that an import keeps rejecting their duplicates.
+	// KeyPrefix starts the idempotency keys of the task's steps, if its ID does not. Iterations has
+	// the current iteration of each name prefix that a checkpoint has forgotten. MessageDigests
+	// identify recent messages, so that an import keeps rejecting their duplicates.
 	KeyPrefix      string            `json:"key_prefix,omitempty"`
 	Iterations     map[string]uint32 `json:"iterations,omitempty" api:"journal.iterations"`
 	MessageDigests []uint64          `json:"message_digests,omitempty" api:"journal.message_digests"`
-	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error messages are then withheld.
+	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error
+	// messages are then withheld.
 	Redacted bool `json:"redacted,omitempty"`
 	// Interruptions has the five most recent interruptions, oldest first.
 	Interruptions []Interruption `json:"interruptions,omitempty"`
 
-	// PayloadErr and ResultErr are set if Payload or Result could not be decoded, for example to a keyring.MissingKeyError. The data is
-	// then returned as stored.
+	// PayloadErr and ResultErr are set if Payload or Result could not be decoded, for example to a
+	// keyring.MissingKeyError. The data is then returned as stored.
 	PayloadErr error `json:"-" api:"-"`
 	ResultErr  error `json:"-" api:"-"`
 }
@@ -161,12 +172,14 @@ type TaskError struct {
 	WorkerID string    `json:"worker_id,omitempty"`
 	// Summary is the line of Message that names the cause. It is empty if the message is one short line.
 	Summary string `json:"summary,omitempty"`
-	// Step is set if it was an attempt of that step that failed, and not the task's attempt. StepAttempt counts the step's attempts from 1.
+	// Step is set if it was an attempt of that step that failed, and not the task's attempt.
+	// StepAttempt counts the step's attempts from 1.
 	Step        string `json:"step,omitempty"`
 	StepAttempt int    `json:"step_attempt,omitempty"`
 }
 
-// Interruption is a lease that returned the task to its queue without counting as an attempt, for example because its worker stopped.
+// Interruption is a lease that returned the task to its queue without counting as an attempt, for
+// example because its worker stopped.
 type Interruption struct {
 	StartedAt time.Time `json:"started_at,omitzero"`
 	EndedAt   time.Time `json:"ended_at,omitzero"`
@@ -233,13 +246,15 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 // droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
 const droppedResult = "[dropped: the result could not be encoded]"
 
-// Bytes is a value that is stored and read unchanged, never as JSON. Use Result[Bytes] to read what a handler stored as a []byte.
+// Bytes is a value that is stored and read unchanged, never as JSON. Use Result[Bytes] to read what
+// a handler stored as a []byte.
 type Bytes []byte
 
-// DecodeResult unmarshals the JSON result into result. An empty result is an error, because it may have been omitted.
+// DecodeResult unmarshals the JSON result into result. An empty result is an error, because it may
+// have been omitted.
 //
-// A *Bytes receives exactly the stored bytes. A *[]byte is ambiguous: it receives them only if they are not JSON for a []byte, so the
-// results [7,30], "done" and null are decoded.
+// A *Bytes receives exactly the stored bytes. A *[]byte is ambiguous: it receives them only if they
+// are not JSON for a []byte, so the results [7,30], "done" and null are decoded.
 func (t *TaskInfo) DecodeResult(result any) error {
 	if t.ResultErr != nil {
 		return fmt.Errorf("the result can't be decoded: %w", t.ResultErr)

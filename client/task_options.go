@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Option configures a task to enqueue. Unset options default to the queue's settings, and the servers validate the values. An option copies
-// its arguments when it is created.
+// Option configures a task to enqueue. Unset options default to the queue's settings, and the
+// servers validate the values. An option copies its arguments when it is created.
 type Option func(*rowlockv1.NewTask)
 
 // Queue selects a queue other than [DefaultQueue]. A queue is created by its first task.
@@ -43,20 +43,23 @@ func MaxAttempts(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.MaxAttempts = bounded(n) }
 }
 
-// MaxWorkerDeaths sets the number of workers that may die while running the task before it is dead-lettered.
+// MaxWorkerDeaths sets the number of workers that may die while running the task before it is
+// dead-lettered.
 func MaxWorkerDeaths(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.MaxWorkerDeaths = bounded(n) }
 }
 
-// OnFinalFailure gives the task a failure handler. Each time that the task becomes a dead letter, the servers create one failure task of
-// the given kind, with the task's payload and labels; see worker.HandleFailure. An empty queue means the queue in which the task fails.
+// OnFinalFailure gives the task a failure handler. Each time that the task becomes a dead letter,
+// the servers create one failure task of the given kind, with the task's payload and labels; see
+// worker.HandleFailure. An empty queue means the queue in which the task fails.
 //
 // It requires feature level 10. The kind must differ from the task's own.
 func OnFinalFailure(kind, queue string) Option {
 	return func(t *rowlockv1.NewTask) { t.OnFailure = &rowlockv1.FailureHandler{Kind: kind, Queue: queue} }
 }
 
-// bounded converts n to a uint32. A negative or oversized n becomes the maximum value, which the servers refuse.
+// bounded converts n to a uint32. A negative or oversized n becomes the maximum value, which the
+// servers refuse.
 func bounded(n int) uint32 {
 	if n < 0 {
 		return 1<<32 - 1
@@ -91,7 +94,8 @@ func Cost(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.Cost = new(bounded(n)) }
 }
 
-// Unique refuses the task with ErrConflict while an unfinished task in the queue has the same key. See UniqueMode and UniqueFor.
+// Unique refuses the task with ErrConflict while an unfinished task in the queue has the same key.
+// See UniqueMode and UniqueFor.
 func Unique(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.UniqueKey = key }
 }
@@ -105,7 +109,8 @@ const (
 	Reject = rowlockv1.UniqueMode_reject
 	// Return returns the existing task, with Receipt.Existing set.
 	Return = rowlockv1.UniqueMode_return
-	// Replace cancels the existing task and accepts the new one, unless the existing task is running, is suspended or has recorded steps.
+	// Replace cancels the existing task and accepts the new one, unless the existing task is running,
+	// is suspended or has recorded steps.
 	Replace = rowlockv1.UniqueMode_replace
 	// Debounced is set by Debounce.
 	Debounced = rowlockv1.UniqueMode_debounce
@@ -116,10 +121,11 @@ func UniqueMode(m Mode) Option {
 	return func(t *rowlockv1.NewTask) { t.UniqueMode = m }
 }
 
-// Debounce merges calls with the same unique key into one task. The task runs with the latest arguments once there has been no call for
-// delay, and at most limit after the first call (0 is unlimited). Later calls replace only the arguments, the labels and the run
-// time, and their Receipts have Existing set. A task that is running, is suspended, has recorded steps or is of another kind is not
-// changed: the call creates a new task, which takes over the key.
+// Debounce merges calls with the same unique key into one task. The task runs with the latest
+// arguments once there has been no call for delay, and at most limit after the first call (0 is
+// unlimited). Later calls replace only the arguments, the labels and the run time, and their
+// Receipts have Existing set. A task that is running, is suspended, has recorded steps or is of
+// another kind is not changed: the call creates a new task, which takes over the key.
 func Debounce(key string, delay, limit time.Duration) Option {
 	return func(t *rowlockv1.NewTask) {
 		t.UniqueKey, t.UniqueMode = key, rowlockv1.UniqueMode_debounce
@@ -127,36 +133,39 @@ func Debounce(key string, delay, limit time.Duration) Option {
 	}
 }
 
-// UniqueFor holds the unique key for window after the task is enqueued, regardless of when the task finishes.
+// UniqueFor holds the unique key for window after the task is enqueued, regardless of when the task
+// finishes.
 func UniqueFor(window time.Duration) Option {
 	return func(t *rowlockv1.NewTask) { t.UniqueWindowSeconds = window.Seconds() }
 }
 
-// FairKey sets a fairness key, such as a tenant ID. The keys in a queue take turns, so one key's backlog does not delay the others.
-// QueueSettings has per-key weights and limits.
+// FairKey sets a fairness key, such as a tenant ID. The keys in a queue take turns, so one key's
+// backlog does not delay the others. QueueSettings has per-key weights and limits.
 func FairKey(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.FairKey = key }
 }
 
-// Singleton runs only one task with this key at a time in the queue. The others wait without blocking other tasks.
+// Singleton runs only one task with this key at a time in the queue. The others wait without
+// blocking other tasks.
 func Singleton(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.SingletonKey = key }
 }
 
-// Ordered is like Singleton, but also runs the key's tasks in order, ignoring priority. A task holds the key between attempts, until it is
-// completed, dead-lettered or cancelled. Ordered cannot be combined with Sticky.
+// Ordered is like Singleton, but also runs the key's tasks in order, ignoring priority. A task
+// holds the key between attempts, until it is completed, dead-lettered or cancelled. Ordered cannot
+// be combined with Sticky.
 func Ordered(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.SingletonKey, t.Ordered = key, true }
 }
 
-// Sticky prefers the worker that last ran a task with this key in the queue, to benefit from its caches. The task waits for that worker for
-// up to QueueSettings.StickyWait.
+// Sticky prefers the worker that last ran a task with this key in the queue, to benefit from its
+// caches. The task waits for that worker for up to QueueSettings.StickyWait.
 func Sticky(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.StickyKey = key }
 }
 
-// Require restricts the task to workers with this label. The label "pool" matches the worker's pool. The task waits until such a worker is
-// available.
+// Require restricts the task to workers with this label. The label "pool" matches the worker's
+// pool. The task waits until such a worker is available.
 func Require(key, value string) Option {
 	return func(t *rowlockv1.NewTask) {
 		if t.Require == nil {
@@ -203,15 +212,15 @@ func DependsOn(ids ...string) Option {
 	return func(t *rowlockv1.NewTask) { t.DependsOn = append(t.DependsOn, ids...) }
 }
 
-// InBatch adds the task to a batch. The task is refused with ErrBatchClosed unless the batch is open, or the context is that of a
-// running task in the batch. See Client.Batches.
+// InBatch adds the task to a batch. The task is refused with ErrBatchClosed unless the batch is
+// open, or the context is that of a running task in the batch. See Client.Batches.
 func InBatch(id string) Option {
 	return func(t *rowlockv1.NewTask) { t.BatchId = id }
 }
 
-// BackoffPolicy defines the delay after a failed attempt: Initial * Multiplier^(failures-1), capped at Maximum, with jitter on the upper
-// half. Delays overrides the formula, and its last element repeats. The zero value selects the queue's policy, which defaults to 1 s
-// doubling up to 1 h.
+// BackoffPolicy defines the delay after a failed attempt: Initial * Multiplier^(failures-1), capped
+// at Maximum, with jitter on the upper half. Delays overrides the formula, and its last element
+// repeats. The zero value selects the queue's policy, which defaults to 1 s doubling up to 1 h.
 type BackoffPolicy struct {
 	Initial    time.Duration
 	Maximum    time.Duration // the default is the larger of 1 h and Initial
@@ -253,8 +262,8 @@ type When string
 // The kinds of dependencies.
 const (
 	OnSuccess When = "success" // the parent has completed
-	// OnFailure requires the parent to be dead-lettered, cancelled or deleted. If the parent completes, the dependent task is cancelled
-	// with the reason not_needed.
+	// OnFailure requires the parent to be dead-lettered, cancelled or deleted. If the parent
+	// completes, the dependent task is cancelled with the reason not_needed.
 	OnFailure When = "failure"
 	OnEnd     When = "any" // the parent has ended, with any outcome
 )
@@ -269,7 +278,8 @@ type Dependency struct {
 	When   When   `json:"when"`
 }
 
-// DependsOnFailure runs the task only if all given tasks fail, for example to compensate for them. See OnFailure.
+// DependsOnFailure runs the task only if all given tasks fail, for example to compensate for them.
+// See OnFailure.
 func DependsOnFailure(ids ...string) Option { return dependencies(OnFailure, ids) }
 
 // DependsOnEnd runs the task after all given tasks finish, whatever their outcome.
@@ -284,8 +294,8 @@ func dependencies(when When, ids []string) Option {
 	}
 }
 
-// CancelOnParentFailure cancels the task, instead of dead-lettering it, when a required parent can no longer complete. The reason is
-// dependency_failed in both cases.
+// CancelOnParentFailure cancels the task, instead of dead-lettering it, when a required parent can
+// no longer complete. The reason is dependency_failed in both cases.
 func CancelOnParentFailure() Option {
 	return func(t *rowlockv1.NewTask) { t.OnParentFailure = rowlockv1.ParentFailure_cancel }
 }
@@ -296,7 +306,8 @@ func After(refs ...string) Option { return members(OnSuccess, refs) }
 // AfterFailure runs a task in a graph only if the named tasks of the same graph fail. See OnFailure.
 func AfterFailure(refs ...string) Option { return members(OnFailure, refs) }
 
-// AfterEnd runs a task in a graph after the named tasks of the same graph finish, whatever their outcome.
+// AfterEnd runs a task in a graph after the named tasks of the same graph finish, whatever their
+// outcome.
 func AfterEnd(refs ...string) Option { return members(OnEnd, refs) }
 
 func members(when When, refs []string) Option {

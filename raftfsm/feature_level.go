@@ -23,10 +23,12 @@ func (c *Config) allowedLevel() uint32 {
 	return min(c.SupportedLevel, cmp.Or(c.MaxFeatureLevel, c.SupportedLevel))
 }
 
-// leveler raises the cluster's feature level while this member leads. It chooses the highest level that all members, including standbys,
-// have recently reported. A member that is down prevents any raise, because it may return with its old version.
+// leveler raises the cluster's feature level while this member leads. It chooses the highest level
+// that all members, including standbys, have recently reported. A member that is down prevents any
+// raise, because it may return with its old version.
 //
-// It maintains the invariant that every member, including one that is joining, supports the cluster's level.
+// It maintains the invariant that every member, including one that is joining, supports the
+// cluster's level.
 type leveler struct {
 	self        raft.ServerID
 	supported   uint32 // highest level that this member supports and allows
@@ -37,12 +39,14 @@ type leveler struct {
 	rose        func(from, to uint32) // called after raise has succeeded
 	logger      *slog.Logger
 
-	// deciding is held while a level is proposed and while a member is added, so that the two never interleave.
+	// deciding is held while a level is proposed and while a member is added, so that the two never
+	// interleave.
 	deciding longlock.Mutex
 	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
 
-// run raises the level when possible, until ctx is done or the level is the highest that this member allows.
+// run raises the level when possible, until ctx is done or the level is the highest that this
+// member allows.
 func (l *leveler) run(ctx context.Context) {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
@@ -59,7 +63,8 @@ func (l *leveler) run(ctx context.Context) {
 	}
 }
 
-// decide calls propose with the level that all members support, if it is higher than current. No member can join meanwhile.
+// decide calls propose with the level that all members support, if it is higher than current. No
+// member can join meanwhile.
 func (l *leveler) decide(current func() uint32, propose func(to uint32)) {
 	if !l.deciding.TryLock() { // a member is being added or a restore is running, so a later attempt decides
 		return
@@ -86,7 +91,8 @@ func (l *leveler) raise() {
 	})
 }
 
-// raiseWith is like raise, for a leader that does not serve yet. propose must return when the command has been applied.
+// raiseWith is like raise, for a leader that does not serve yet. propose must return when the
+// command has been applied.
 func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
 	l.decide(l.level, func(to uint32) {
 		err = propose(&task.RaiseFeatureLevel{Level: to})
@@ -116,7 +122,8 @@ func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// common returns the highest level that all members support, or 0 if any member has not responded recently.
+// common returns the highest level that all members support, or 0 if any member has not responded
+// recently.
 func (l *leveler) common() uint32 {
 	level := l.supported
 	for _, s := range l.servers() {
@@ -132,7 +139,8 @@ func (l *leveler) common() uint32 {
 	return level
 }
 
-// highest returns the level that a new member must support, which is the cluster's level or a higher one that is being proposed.
+// highest returns the level that a new member must support, which is the cluster's level or a
+// higher one that is being proposed.
 func (l *leveler) highest() uint32 { return max(l.level(), l.proposed.Load()) }
 
 // exclude runs fn while no member can join and no level can be proposed.
@@ -142,7 +150,8 @@ func (l *leveler) exclude(fn func() error) error {
 	return fn()
 }
 
-// admit calls take to add a server to the cluster. It returns ErrTooOld instead if the server does not support the cluster's level.
+// admit calls take to add a server to the cluster. It returns ErrTooOld instead if the server does
+// not support the cluster's level.
 func (l *leveler) admit(id string, supported uint32, take func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()

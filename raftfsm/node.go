@@ -21,7 +21,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Node is a member of the cluster. Call Open and then Run. From then on, its other methods are safe for concurrent use.
+// Node is a member of the cluster. Call Open and then Run. From then on, its other methods are safe
+// for concurrent use.
 type Node struct {
 	config   Config
 	identity store.Identity
@@ -70,40 +71,45 @@ type Node struct {
 	membershipMu longlock.Mutex // held during each membership change, including the checks that precede it
 	identityMu   sync.Mutex     // guards writes to heldStandby and to the identity file
 	heldStandby  atomic.Bool
-	// releasing holds the node IDs of the members that are leaving permanently, as of this member's last call of Release as leader.
+	// releasing holds the node IDs of the members that are leaving permanently, as of this member's
+	// last call of Release as leader.
 	releasing atomic.Pointer[[]string]
 
 	restoreMu restoreLock
 	imagesMu  imagesLock
 }
 
-// Ready returns a channel that is closed when this member first catches up with a leader or becomes the leader.
+// Ready returns a channel that is closed when this member first catches up with a leader or becomes
+// the leader.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // Sessions returns the keeper that tracks worker sessions while this member leads.
 func (n *Node) Sessions() *session.Keeper { return n.leadership.sessions }
 
-// SetDispatcher sets the dispatcher, which assigns tasks to workers while this member leads. If this member already leads, the dispatcher
-// is notified immediately. SetDispatcher must be called only once.
+// SetDispatcher sets the dispatcher, which assigns tasks to workers while this member leads. If
+// this member already leads, the dispatcher is notified immediately. SetDispatcher must be called
+// only once.
 func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.attach(d) }
 
-// Submit replicates commands, which stay adjacent in one entry. It calls done exactly once, either with one result per command or with an
-// error that Propose could return. The caller must not modify the commands until done is called.
+// Submit replicates commands, which stay adjacent in one entry. It calls done exactly once, either
+// with one result per command or with an error that Propose could return. The caller must not
+// modify the commands until done is called.
 //
-// done runs on an internal goroutine, usually the one that applies entries, and must not block. It may call Submit, but not Propose or
-// Read.
+// done runs on an internal goroutine, usually the one that applies entries, and must not block. It
+// may call Submit, but not Propose or Read.
 //
-// Urgent commands, such as outcomes, heartbeats and expiries, may use reserved capacity when other commands are rejected with
-// ErrOverloaded.
+// Urgent commands, such as outcomes, heartbeats and expiries, may use reserved capacity when other
+// commands are rejected with ErrOverloaded.
 func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	n.proposer.submit(cs, urgent, done)
 }
 
 // Propose replicates a command and returns its result.
 //
-// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooManyHolds,
-// ErrTooLarge, ErrLevel, ErrRestored or ErrStopped, the command was not applied and never will be. After ErrUnknownOutcome or the context's error, the command may
-// have been applied or may be applied later.
+// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions,
+// ErrTooManyWeights, ErrTooManyHolds, ErrTooLarge, ErrLevel, ErrRestored or ErrStopped, the command
+// was not applied and never will be. After ErrUnknownOutcome or the context's error, the command
+// may have been applied or may be applied later.
 func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error) {
 	type response struct {
 		result task.Result
@@ -125,10 +131,12 @@ func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error)
 	}
 }
 
-// Machine calls fn with this member's state machine under the read lock. fn must return quickly and must not propose.
+// Machine calls fn with this member's state machine under the read lock. fn must return quickly and
+// must not propose.
 func (n *Node) Machine(fn func(m *task.Machine)) { n.replica.read(fn) }
 
-// Applied returns the index of the last entry that this member has applied. A later call of Machine sees at least that entry.
+// Applied returns the index of the last entry that this member has applied. A later call of Machine
+// sees at least that entry.
 func (n *Node) Applied() uint64 { return n.replica.applied.index.Load() }
 
 // AwaitApplied blocks until this member has applied the log up to index, or ctx is done.
@@ -136,8 +144,9 @@ func (n *Node) AwaitApplied(ctx context.Context, index uint64) error {
 	return n.replica.applied.wait(ctx, index)
 }
 
-// AwaitPassed is like AwaitApplied, but index may also refer to an internal Raft entry, such as a no-op or barrier. Only the leader counts
-// those entries as applied, so on a follower of an idle cluster AwaitApplied would wait for such an index forever.
+// AwaitPassed is like AwaitApplied, but index may also refer to an internal Raft entry, such as a
+// no-op or barrier. Only the leader counts those entries as applied, so on a follower of an idle
+// cluster AwaitApplied would wait for such an index forever.
 func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
 	for {
 		wait, cancel := context.WithTimeout(ctx, readyPoll)
@@ -152,9 +161,9 @@ func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
 	}
 }
 
-// Read calls fn with a view of the state. By default the read is linearizable: the view includes every write that any member acknowledged
-// before the call, and members other than the leader return a *NotLeaderError. If stale is set, any member serves the read from its local
-// state.
+// Read calls fn with a view of the state. By default the read is linearizable: the view includes
+// every write that any member acknowledged before the call, and members other than the leader
+// return a *NotLeaderError. If stale is set, any member serves the read from its local state.
 func (n *Node) Read(ctx context.Context, stale bool, fn func(*View) error) error {
 	if !stale {
 		start := time.Now()
@@ -166,8 +175,8 @@ func (n *Node) Read(ctx context.Context, stale bool, fn func(*View) error) error
 	return n.view(fn)
 }
 
-// ReadIndex returns the index up to which a member must apply the log to see every write that was acknowledged before the call. It returns
-// a *NotLeaderError if this member is not the leader.
+// ReadIndex returns the index up to which a member must apply the log to see every write that was
+// acknowledged before the call. It returns a *NotLeaderError if this member is not the leader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if err := n.awaitReadIndex(ctx); err != nil {
 		return 0, err
@@ -175,15 +184,17 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	return n.replica.at().Index, nil // may be an internal Raft entry; see AwaitPassed
 }
 
-// readBarrierDelay is how long a read waits for the commit index to be applied before it issues a barrier. The commit index may refer to an
-// internal Raft entry, which never reaches the state machine.
+// readBarrierDelay is how long a read waits for the commit index to be applied before it issues a
+// barrier. The commit index may refer to an internal Raft entry, which never reaches the state
+// machine.
 const readBarrierDelay = 250 * time.Millisecond
 
-// awaitReadIndex blocks until this member's state includes every write that was acknowledged before the call. It implements the ReadIndex
-// protocol (Raft dissertation, section 6.4).
+// awaitReadIndex blocks until this member's state includes every write that was acknowledged before
+// the call. It implements the ReadIndex protocol (Raft dissertation, section 6.4).
 //
-// A serving leader has committed a barrier in its term, so its commit index covers the writes of all earlier leaders. It records that
-// index, confirms with a quorum that no later leader exists, and waits until the index is applied.
+// A serving leader has committed a barrier in its term, so its commit index covers the writes of
+// all earlier leaders. It records that index, confirms with a quorum that no later leader exists,
+// and waits until the index is applied.
 func (n *Node) awaitReadIndex(ctx context.Context) error {
 	if !n.leadership.serving() {
 		return n.leaderError()
@@ -207,7 +218,8 @@ func (n *Node) awaitReadIndex(ctx context.Context) error {
 	return err
 }
 
-// leaderError returns the error for a request that requires the leader while this member is not serving as leader.
+// leaderError returns the error for a request that requires the leader while this member is not
+// serving as leader.
 func (n *Node) leaderError() error {
 	if n.stopping.Load() {
 		return ErrStopped
@@ -239,7 +251,8 @@ func (r spaceCheck) Admit(size int) error {
 	return r.leaderHealth.admissionError(err)
 }
 
-// PeerListener returns a listener for the gRPC connections of other members. It works until it is closed or the node stops.
+// PeerListener returns a listener for the gRPC connections of other members. It works until it is
+// closed or the node stops.
 func (n *Node) PeerListener() net.Listener { return n.network.PeerListener() }
 
 // DialPeer opens a gRPC connection to the member at a Raft address.

@@ -24,9 +24,10 @@ import (
 
 // Open loads the state from a data directory, which it creates if necessary, and starts Raft.
 //
-// It returns store.ErrLocked if another process is using the directory, store.ErrCorrupt if the directory is damaged, and
-// identity.ErrOtherNode if it belongs to another member. It returns ErrDiverged if the state differs from the cluster's, and
-// task.ErrNewerLevel if the state requires a newer version.
+// It returns store.ErrLocked if another process is using the directory, store.ErrCorrupt if the
+// directory is damaged, and identity.ErrOtherNode if it belongs to another member. It returns
+// ErrDiverged if the state differs from the cluster's, and task.ErrNewerLevel if the state requires
+// a newer version.
 func Open(c Config) (*Node, error) {
 	c, err := c.withDefaults()
 	if err != nil {
@@ -103,7 +104,8 @@ func (n *Node) open() error {
 	if err := n.log.verify(position); err != nil {
 		return err
 	}
-	// An empty state alone does not mean that the directory is new: a crash before the first checkpoint leaves only a log.
+	// An empty state alone does not mean that the directory is new: a crash before the first
+	// checkpoint leaves only a log.
 	if position.Index == 0 && n.log.Entries() == 0 {
 		c.Logger.Info("the data directory is new", "data_dir", c.DataDir)
 	} else {
@@ -127,7 +129,8 @@ func (n *Node) open() error {
 	return nil
 }
 
-// assemble creates the node's components and starts raft, which may apply entries before assemble returns.
+// assemble creates the node's components and starts raft, which may apply entries before assemble
+// returns.
 func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	c := n.config
 	agreement := clock.NewAgreement(string(identity.ServerID(n.identity)), c.Now, n.replica.stateTime.Load, alone)
@@ -244,7 +247,8 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	rc.MaxAppendEntries = maxAppendEntries
 	rc.BatchApplyCh = true
 	rc.ShutdownOnRemove = false
-	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not raft, deletes log entries.
+	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not
+	// raft, deletes log entries.
 	rc.SnapshotInterval = 30 * time.Second
 	rc.SnapshotThreshold = 1024
 	rc.TrailingLogs = math.MaxUint64
@@ -276,8 +280,8 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	return r, nil
 }
 
-// electAtOnce makes the only voter start an election without waiting for a heartbeat timeout. It shortens the timeout slightly, which
-// causes raft to check its heartbeat timer immediately.
+// electAtOnce makes the only voter start an election without waiting for a heartbeat timeout. It
+// shortens the timeout slightly, which causes raft to check its heartbeat timer immediately.
 func (n *Node) electAtOnce() {
 	rc := n.raft.ReloadableConfig()
 	rc.HeartbeatTimeout -= time.Millisecond
@@ -286,7 +290,8 @@ func (n *Node) electAtOnce() {
 	}
 }
 
-// isOnlyVoter reports whether id is the only voter. Such a server is a quorum by itself, and no other server can lead.
+// isOnlyVoter reports whether id is the only voter. Such a server is a quorum by itself, and no
+// other server can lead.
 func isOnlyVoter(r *raft.Raft, id raft.ServerID) bool {
 	alone := false
 	for _, s := range r.GetConfiguration().Configuration().Servers {

@@ -27,52 +27,64 @@ import (
 type Config struct {
 	// Node is the member whose API is served. It is required.
 	Node node.Node
-	// APIAddr is the host:port to listen on for gRPC. Port 0 picks a free port. The default is 127.0.0.1:7300.
+	// APIAddr is the host:port to listen on for gRPC. Port 0 picks a free port. The default is
+	// 127.0.0.1:7300.
 	APIAddr string
 	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is 127.0.0.1:7302.
 	HTTPAddr string
-	// Socket is a further listener for gRPC, which an embedded server sets. Run closes it. It may be nil.
+	// Socket is a further listener for gRPC, which an embedded server sets. Run closes it. It may be
+	// nil.
 	Socket net.Listener
 	// Version is the version that GetStatus reports.
 	Version string
 	// Logger is required.
 	Logger *slog.Logger
-	// Registerer registers the API's metrics, and Gatherer supplies /metrics. Either may be nil, which disables it.
+	// Registerer registers the API's metrics, and Gatherer supplies /metrics. Either may be nil,
+	// which disables it.
 	Registerer prometheus.Registerer
 	Gatherer   prometheus.Gatherer
-	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen, and the rest share one label. The
-	// default is 100. It also limits the labels of schedules and kinds.
+	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen,
+	// and the rest share one label. The default is 100. It also limits the labels of schedules and
+	// kinds.
 	MetricQueues int
 	// Limits are the size limits of a request.
 	Limits message.Limits
-	// MemoryLimit is the member's memory in bytes, from which the limits on requests are derived. The default is the Go memory limit.
+	// MemoryLimit is the member's memory in bytes, from which the limits on requests are derived. The
+	// default is the Go memory limit.
 	MemoryLimit int64
-	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of MemoryLimit, from 16 to 512 MiB.
+	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of
+	// MemoryLimit, from 16 to 512 MiB.
 	RequestMemory int64
-	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts in the Host and Origin headers.
-	// "*" turns the check off. If HTTPAddr is not a loopback address, the headers are checked only if this is set.
+	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts
+	// in the Host and Origin headers. "*" turns the check off. If HTTPAddr is not a loopback address,
+	// the headers are checked only if this is set.
 	AllowedHosts []string
 	// Dashboard serves the page at / and its files under /dashboard/. It may be nil.
 	Dashboard http.Handler
-	// ActivityFile is the path of the activity history. If it is empty, the history is kept only in memory.
+	// ActivityFile is the path of the activity history. If it is empty, the history is kept only in
+	// memory.
 	ActivityFile string
 	// Pprof serves /debug/pprof/ from http.DefaultServeMux. The program must import net/http/pprof.
 	Pprof bool
-	// StopTimeout is how long requests in progress have to finish when the server stops. The default is 5 s.
+	// StopTimeout is how long requests in progress have to finish when the server stops. The default
+	// is 5 s.
 	StopTimeout time.Duration
-	// MaxLag is the number of log entries by which a member may lag and still be ready. The default is 10,000.
+	// MaxLag is the number of log entries by which a member may lag and still be ready. The default
+	// is 10,000.
 	MaxLag uint64
-	// AdvertiseHost is the host at which clients and other members reach this member. The default is the host of APIAddr or,
-	// if that is a wildcard, of the Raft address.
+	// AdvertiseHost is the host at which clients and other members reach this member. The default is
+	// the host of APIAddr or, if that is a wildcard, of the Raft address.
 	AdvertiseHost string
 	// Security configures TLS between clients and this member. If it is nil, TLS is disabled.
 	Security *cert.Security
-	// Bootstrap holds this server's bootstrap tokens. If there are any, callers need a bootstrap token or an access token.
+	// Bootstrap holds this server's bootstrap tokens. If there are any, callers need a bootstrap
+	// token or an access token.
 	Bootstrap access.Bootstrap
-	// Anonymous also admits callers without a token, so that a running cluster can enable tokens gradually.
+	// Anonymous also admits callers without a token, so that a running cluster can enable tokens
+	// gradually.
 	Anonymous bool
-	// Surroundings returns the parts of the GetSecurity response that the API does not know: the server's ports, files and backups. It may
-	// be nil.
+	// Surroundings returns the parts of the GetSecurity response that the API does not know: the
+	// server's ports, files and backups. It may be nil.
 	Surroundings func() *pb.GetSecurityResponse
 	// Backups returns the state of this member's scheduled backups. It is nil if the member takes none.
 	Backups func() BackupStatus
@@ -80,17 +92,22 @@ type Config struct {
 	Issuers access.Issuers
 	// AlertCredentials authenticate this member to the webhooks of alerts.
 	AlertCredentials alert.Credentials
-	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the environment.
+	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the
+	// environment.
 	AlertNetwork network.Network
-	// AlertRefusal, if set, keeps this member from calling webhooks. Every notification fails with this error.
+	// AlertRefusal, if set, keeps this member from calling webhooks. Every notification fails with
+	// this error.
 	AlertRefusal error
-	// DashboardURL is the address at which people open the dashboard. If it is set, notifications link to it.
+	// DashboardURL is the address at which people open the dashboard. If it is set, notifications
+	// link to it.
 	DashboardURL string
-	// Reword, if set, rewrites the text of each error that a client receives. An embedded server replaces the names of flags with it.
+	// Reword, if set, rewrites the text of each error that a client receives. An embedded server
+	// replaces the names of flags with it.
 	Reword func(string) string
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
-	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.
+	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The
+	// default is Now.
 	AgreedNow func() time.Time
 	// Network provides the listeners for APIAddr and HTTPAddr. The default is TCP.
 	Network network.Network
@@ -172,15 +189,16 @@ type concurrencyLimits struct {
 	perLane int // forwarded long requests that share a connection
 }
 
-// memoryPerCall is the part of the memory limit that allows one concurrent request of each kind. A request needs about 16 KiB for its
-// goroutine and stream, which no budget counts.
+// memoryPerCall is the part of the memory limit that allows one concurrent request of each kind. A
+// request needs about 16 KiB for its goroutine and stream, which no budget counts.
 const memoryPerCall = 96 << 10
 
 // within lowers the limits so that concurrent requests cannot exhaust a small memory limit.
 func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 	r.short = int(min(max(memoryLimit/memoryPerCall, 1), 1<<20))
 	r.waiting = min(r.waiting, r.short)
-	// Even a request that is refused has a goroutine for a moment. Clients queue the requests beyond this limit.
+	// Even a request that is refused has a goroutine for a moment. Clients queue the requests beyond
+	// this limit.
 	r.streams = min(r.streams, 2*max(r.short, members.LongLane))
 	r.long = min(r.long, r.streams*5/8)
 	return r

@@ -71,8 +71,8 @@ func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
 // advertisedHTTP returns the address at which clients reach this member's HTTP port.
 func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
 
-// advertise returns the address to dial for a listener. A wildcard is not an address, and no certificate lists it, so it is replaced by
-// the host at which members reach Raft, if there is one.
+// advertise returns the address to dial for a listener. A wildcard is not an address, and no
+// certificate lists it, so it is replaced by the host at which members reach Raft, if there is one.
 func (s *Server) advertise(addr string) string {
 	listening, port, err := net.SplitHostPort(addr)
 	host := s.cfg.AdvertiseHost
@@ -87,8 +87,9 @@ func (s *Server) advertise(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// callWorkers is the number of pooled goroutines that handle requests, which avoids growing a new stack each time. A stream occupies one
-// until it ends. If none is free, a request gets a new goroutine.
+// callWorkers is the number of pooled goroutines that handle requests, which avoids growing a new
+// stack each time. A stream occupies one until it ends. If none is free, a request gets a new
+// goroutine.
 const callWorkers = 64
 
 func (s *Server) newTaskService() *taskService {
@@ -103,7 +104,8 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 	}
 }
 
-// bareGRPC returns a gRPC server with the services that clients call, directly or through a forwarding member.
+// bareGRPC returns a gRPC server with the services that clients call, directly or through a
+// forwarding member.
 func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	server := grpc.NewServer(append(more,
 		grpc.ForceServerCodecV2(newResponseCodec()),
@@ -166,8 +168,9 @@ func (s *Server) setHealth(serving bool) {
 	}
 }
 
-// interceptor wraps every handler, for both gRPC and HTTP requests. It records metrics, applies authorization and forwarding, converts
-// errors to statuses, and recovers from panics so that they do not crash the member.
+// interceptor wraps every handler, for both gRPC and HTTP requests. It records metrics, applies
+// authorization and forwarding, converts errors to statuses, and recovers from panics so that they
+// do not crash the member.
 type interceptor struct {
 	metrics *callMetrics
 	log     *slog.Logger
@@ -243,7 +246,8 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 	})
 }
 
-// finish records a request's metrics and converts its error to a status. If the error names the leader, it also sets the trailer.
+// finish records a request's metrics and converts its error to a status. If the error names the
+// leader, it also sets the trailer.
 func (i *interceptor) finish(method string, stream bool, begin time.Time, err error, trailer func(metadata.MD) error) error {
 	err = fault.WithLeader(err, i.leaderAPI)
 	s := fault.Status(err)

@@ -16,13 +16,15 @@ import (
 )
 
 const (
-	// otherQueues is the label shared by the queues without their own label. It is not a valid queue name.
+	// otherQueues is the label shared by the queues without their own label. It is not a valid queue
+	// name.
 	otherQueues = "_other"
 	// defaultMetricQueues is the default for Config.MetricQueues.
 	defaultMetricQueues = 100
 )
 
-// queueCollector exports queue metrics. Only the leader exports them, so that a sum over members counts each task once.
+// queueCollector exports queue metrics. Only the leader exports them, so that a sum over members
+// counts each task once.
 type queueCollector struct {
 	node   node.Lessor
 	now    func() time.Time
@@ -80,7 +82,8 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
-// examine adds the verdicts, symptoms and due times to the samples. A queue that cannot be read gets no verdict.
+// examine adds the verdicts, symptoms and due times to the samples. A queue that cannot be read
+// gets no verdict.
 func (c *queueCollector) examine(samples []queueSample, now time.Time) {
 	_ = c.node.Read(context.Background(), true, func(v *raftfsm.View) error {
 		exam := diagnosis.NewExaminer(v, c.node.Sessions(), now, func(string) bool { return false })
@@ -120,11 +123,12 @@ type queueSample struct {
 	breakerTasks uint64 // pending tasks that wait for an open breaker
 }
 
-// queueLabels bounds the size of a scrape. It gives stuck queues, those with a warning and then the busiest ones their own labels, and
-// sums the rest under otherQueues.
+// queueLabels bounds the size of a scrape. It gives stuck queues, those with a warning and then the
+// busiest ones their own labels, and sums the rest under otherQueues.
 //
-// A queue keeps its label until another is twice as busy. Counters must never decrease, so otherQueues accumulates only the increases that
-// occur while a queue has no label. Earlier counts do not move when a queue gains or loses its label.
+// A queue keeps its label until another is twice as busy. Counters must never decrease, so
+// otherQueues accumulates only the increases that occur while a queue has no label. Earlier counts
+// do not move when a queue gains or loses its label.
 type queueLabels struct {
 	limit int
 	named map[uint32]bool             // queues with their own label; nil until the limit is first exceeded
@@ -172,8 +176,8 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 	return append(all[:own:own], others)
 }
 
-// merge adds a queue's gauges to o. The result has the oldest pending task of all merged queues, and the smallest worker count of those
-// with pending tasks.
+// merge adds a queue's gauges to o. The result has the oldest pending task of all merged queues,
+// and the smallest worker count of those with pending tasks.
 func (o *queueSample) merge(q *queueSample) {
 	for state, n := range q.Live {
 		o.Live[state] += n

@@ -15,16 +15,18 @@ import (
 // maxScheduleGroups limits the queues by which alerting schedules without their own label are counted.
 const maxScheduleGroups = 1000
 
-// scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, alerting ones first. The
-// other alerting ones are counted by queue, so that an outage in one queue does not hide a failure in another. The totals count all
-// schedules.
+// scheduleCollector exports the health of schedules on the leader. At most limit schedules get
+// their own label, alerting ones first. The other alerting ones are counted by queue, so that an
+// outage in one queue does not hide a failure in another. The totals count all schedules.
 //
-// The rules treat each label as an alert of its own. An alerting schedule therefore keeps its label, or its alert would resolve while it
-// fails. One that has recovered without a label gets none, or the end of an outage would fire new alerts.
+// The rules treat each label as an alert of its own. An alerting schedule therefore keeps its
+// label, or its alert would resolve while it fails. One that has recovered without a label gets
+// none, or the end of an outage would fire new alerts.
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
-	// previous has the schedules that were alerting at the previous scrape, and whether each had a label. A stored map is never changed.
+	// previous has the schedules that were alerting at the previous scrape, and whether each had a
+	// label. A stored map is never changed.
 	previous atomic.Pointer[map[task.ID]bool]
 
 	totals, unhealthy, alerting, grouped, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc

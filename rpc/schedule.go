@@ -40,7 +40,8 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		return nil, err
 	}
 	level := featureLevel(s.node)
-	// A new cluster, whose level is about to rise; if it rises too little, the proposal is rejected and retried.
+	// A new cluster, whose level is about to rise; if it rises too little, the proposal is rejected
+	// and retried.
 	if level < task.LevelFeatures {
 		level = task.SupportedLevel
 	}
@@ -86,8 +87,8 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 }
 
-// store proposes a schedule unless it is unchanged. Programs declare their schedules at every start, which must succeed even if the cluster
-// is too full to accept a write.
+// store proposes a schedule unless it is unchanged. Programs declare their schedules at every
+// start, which must succeed even if the cluster is too full to accept a write.
 func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requestID string) error {
 	request := &task.Request{ID: requestID, Command: cmd}
 	if err := node.Scope(ctx, s.node, request); err != nil {
@@ -112,7 +113,8 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 	return err
 }
 
-// offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the schedule may fire.
+// offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the
+// schedule may fire.
 func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSchedule) (offset task.ZoneOffset, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		if old, ok := v.Schedule(cmd.Name); ok && old.Next != 0 {
@@ -123,8 +125,8 @@ func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSche
 	return offset, err
 }
 
-// checkTicks refuses a schedule without a future tick, unless it exists with the same spec or is skipped. A schedule that exists is never
-// skipped, because it would keep firing at its old times.
+// checkTicks refuses a schedule without a future tick, unless it exists with the same spec or is
+// skipped. A schedule that exists is never skipped, because it would keep firing at its old times.
 func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule, parsed *cron.Schedule, maySkip bool) (skipped bool, err error) {
 	if cmd.Next != 0 {
 		return false, nil
@@ -149,7 +151,8 @@ func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule,
 	return false, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire%s", remedy)
 }
 
-// clock returns the time after which to look for ticks: the wall clock or the state time, whichever is later.
+// clock returns the time after which to look for ticks: the wall clock or the state time, whichever
+// is later.
 func (s *scheduleService) clock(ctx context.Context) (now task.Time, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
@@ -328,10 +331,11 @@ func (s *scheduleService) DeleteSchedule(ctx context.Context, req *pb.DeleteSche
 	return &pb.DeleteScheduleResponse{}, err
 }
 
-// change proposes a command on one schedule. If the schedule does not exist, the error includes its name.
+// change proposes a command on one schedule. If the schedule does not exist, the error includes its
+// name.
 //
-// Commands on the same name are serialized. Otherwise a command that was authorized while the name was unused could be applied to a
-// schedule that another team has created in the meantime.
+// Commands on the same name are serialized. Otherwise a command that was authorized while the name
+// was unused could be applied to a schedule that another team has created in the meantime.
 func (s *scheduleService) change(ctx context.Context, name, requestID string, cmd task.Command) (task.Result, error) {
 	lock := &s.nameLocks[queryHash(nil, name)%uint32(len(s.nameLocks))]
 	lock.Lock()

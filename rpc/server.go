@@ -66,7 +66,8 @@ type Server struct {
 	local                     inprocess.Listener // see Dial
 }
 
-// New validates the configuration and listens on both ports. The caller must call Run to serve requests and release the listeners.
+// New validates the configuration and listens on both ports. The caller must call Run to serve
+// requests and release the listeners.
 func New(cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -182,18 +183,22 @@ func (s *Server) APIAddr() string { return s.apiListener.Addr().String() }
 // HTTPAddr returns the address of the HTTP listener.
 func (s *Server) HTTPAddr() string { return s.httpListener.Addr().String() }
 
-// Dial connects to the gRPC API without a port and without TLS. Tokens and limits apply as they do on the port.
+// Dial connects to the gRPC API without a port and without TLS. Tokens and limits apply as they do
+// on the port.
 func (s *Server) Dial(ctx context.Context) (net.Conn, error) { return s.local.DialContext(ctx) }
 
-// Handler returns the HTTP routes for a server that authenticates its users itself. Every request has the rights of token.
+// Handler returns the HTTP routes for a server that authenticates its users itself. Every request
+// has the rights of token.
 func (s *Server) Handler(token string) http.Handler { return s.http.Mounted(token) }
 
-// Retire makes the readiness probe and the health service report that this member is not ready, so that load balancers stop sending it
-// clients. The server continues to serve requests. Call Retire some time before cancelling Run's context.
+// Retire makes the readiness probe and the health service report that this member is not ready, so
+// that load balancers stop sending it clients. The server continues to serve requests. Call Retire
+// some time before cancelling Run's context.
 func (s *Server) Retire() { s.retired.Store(true) }
 
-// Run serves requests until ctx is done or a listener fails. It then disconnects workers, gives requests in progress StopTimeout to finish,
-// and shuts down. The node must keep running until Run returns.
+// Run serves requests until ctx is done or a listener fails. It then disconnects workers, gives
+// requests in progress StopTimeout to finish, and shuts down. The node must keep running until Run
+// returns.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.metrics.unregister(s.cfg.Registerer)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -267,7 +272,8 @@ func (s *Server) stop() error {
 	return errors.Join(err, s.http.Close(), s.peers.Close())
 }
 
-// watchHealth updates the health service, which reports SERVING while a leader is known and the server accepts new clients.
+// watchHealth updates the health service, which reports SERVING while a leader is known and the
+// server accepts new clients.
 func (s *Server) watchHealth(ctx context.Context) {
 	tick := aligned.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()

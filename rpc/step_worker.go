@@ -61,7 +61,8 @@ type journalWrites struct {
 	results []*pb.JournalWriteResult
 }
 
-// WriteJournal applies the writes of a worker's tasks. One task's invalid or refused write does not affect the others.
+// WriteJournal applies the writes of a worker's tasks. One task's invalid or refused write does not
+// affect the others.
 func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequest) (*pb.WriteJournalResponse, error) {
 	switch n := len(req.GetWrites()); {
 	case n == 0:
@@ -107,7 +108,8 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 	if err := s.apply(ctx, steps, true, &budget); err != nil {
 		return nil, err
 	}
-	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that are about to free memory.
+	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that
+	// are about to free memory.
 	var limited error
 	if len(children.writes) > 0 {
 		limited = access.From(ctx).TakeRate()
@@ -126,7 +128,8 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 	return out, nil
 }
 
-// apply proposes writes and sets their results. budget is the number of bytes of values that the response can still hold.
+// apply proposes writes and sets their results. budget is the number of bytes of values that the
+// response can still hold.
 func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, budget *int) error {
 	var commands []task.Command
 	for rest := g.writes; len(rest) > 0; {
@@ -213,7 +216,8 @@ func writeRefusal(w *task.JournalWrite, item task.Item) error {
 	return item.Code // an error about the child's queue
 }
 
-// readValue loads the value of a single entry if it is on disk, and charges its size to the response's budget.
+// readValue loads the value of a single entry if it is on disk, and charges its size to the
+// response's budget.
 func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.JournalEntry, budget *int) error {
 	e := &entry[0]
 	if !e.Omitted {

@@ -14,12 +14,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxImportRounds limits how often a part of an import is proposed when the state changes after it was prepared, usually because of
-// concurrent imports.
+// maxImportRounds limits how often a part of an import is proposed when the state changes after it
+// was prepared, usually because of concurrent imports.
 const maxImportRounds = 32
 
-// ImportTasks imports exported tasks. It sorts them by ID, so that parents precede their children, and splits them into individually
-// idempotent parts. The parts are proposed sequentially, because preparing each depends on the result of the previous one.
+// ImportTasks imports exported tasks. It sorts them by ID, so that parents precede their children,
+// and splits them into individually idempotent parts. The parts are proposed sequentially, because
+// preparing each depends on the result of the previous one.
 func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksRequest) (*pb.ImportTasksResponse, error) {
 	call, err := s.newImport(req)
 	if err != nil {
@@ -38,8 +39,8 @@ func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksReques
 	return &pb.ImportTasksResponse{Results: call.results}, nil
 }
 
-// advanceTimeFor commits an empty command if an imported ID seems to be ahead of the clock. The state time of an idle cluster is that of
-// its last entry.
+// advanceTimeFor commits an empty command if an imported ID seems to be ahead of the clock. The
+// state time of an idle cluster is that of its last entry.
 func (s *taskService) advanceTimeFor(ctx context.Context, c *importCall) error {
 	ahead := false
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
@@ -182,8 +183,8 @@ func (s *taskService) importPart(ctx context.Context, c *importCall, part int, i
 	return fault.Unavailable("resolve_again", "the import conflicted with concurrent imports %d times: try again", maxImportRounds)
 }
 
-// retryCollisions imports tasks again whose IDs were taken after the part was prepared, by a concurrent import of unrelated tasks from
-// another cluster.
+// retryCollisions imports tasks again whose IDs were taken after the part was prepared, by a
+// concurrent import of unrelated tasks from another cluster.
 func (s *taskService) retryCollisions(ctx context.Context, c *importCall, part int, indexes []int, proposed []task.ImportedTask, items []task.Item) error {
 	suspect := func(i int) bool {
 		return items[i].Code == task.TaskExists && (proposed[i].Found == task.None || proposed[i].ID != items[i].ID)
@@ -217,7 +218,8 @@ func (s *taskService) retryCollisions(ctx context.Context, c *importCall, part i
 	return s.importPart(ctx, c, part+task.MaxImportTasks, again) // an unused part number, because a request has no more parts than tasks
 }
 
-// prepare builds the command for a part. It looks up the tasks and their parents, both live and finished.
+// prepare builds the command for a part. It looks up the tasks and their parents, both live and
+// finished.
 func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []int) error {
 	cmd.Next, cmd.Imports = v.ImportMark()
 	for i, p := range indexes {
@@ -238,8 +240,8 @@ func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []i
 	return nil
 }
 
-// retentionWarning returns a warning if t is a dead letter that has outlived its queue's retention, or "" otherwise. The text does not name
-// the task, so that clients can report it once for many.
+// retentionWarning returns a warning if t is a dead letter that has outlived its queue's retention,
+// or "" otherwise. The text does not name the task, so that clients can report it once for many.
 func (c *importCall) retentionWarning(v *raftfsm.View, t *task.ImportedTask) string {
 	if t.State != task.DeadLetter || t.DiedAt <= 0 { // without a time, its retention starts now
 		return ""
@@ -254,7 +256,8 @@ func (c *importCall) retentionWarning(v *raftfsm.View, t *task.ImportedTask) str
 		"raise dead_letter_retention_seconds (rowlock queue set --dead-letter-retention)", t.Queue)
 }
 
-// prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to their IDs in this cluster.
+// prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to
+// their IDs in this cluster.
 func (c *importCall) prepareRelatives(k *parentResolver, t *task.ImportedTask, item *message.ImportItem) (err error) {
 	moved := t.ID != item.ID
 	if moved {
@@ -285,9 +288,10 @@ func (c *importCall) prepareRelatives(k *parentResolver, t *task.ImportedTask, i
 	return nil
 }
 
-// localID returns the ID that a referenced task has, or would get, in this cluster. A task that the import does not describe normally keeps
-// its ID. If the referring task was moved to another ID, it comes from another cluster, and so do its relatives. A local task with the same
-// ID is then unrelated.
+// localID returns the ID that a referenced task has, or would get, in this cluster. A task that the
+// import does not describe normally keeps its ID. If the referring task was moved to another ID, it
+// comes from another cluster, and so do its relatives. A local task with the same ID is then
+// unrelated.
 func (c *importCall) localID(k *parentResolver, id task.ID, moved bool) (task.ID, error) {
 	at, known := c.enqueuedAt[id]
 	if !known && !moved {

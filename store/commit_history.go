@@ -93,7 +93,8 @@ func (w *writer) writeIndex(places []location) error {
 	return nil
 }
 
-// writeDeleted writes a tombstone for each deleted task of the history. Its data stays in its chunk until a trim or a scrub.
+// writeDeleted writes a tombstone for each deleted task of the history. Its data stays in its chunk
+// until a trim or a scrub.
 func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 	for _, r := range refs {
 		key, id := historyKey(r.Queue, r.Sequence), taskKey(r.ID)
@@ -105,11 +106,13 @@ func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 	return nil
 }
 
-// trimBudget is how many chunks and tombstones one commit may delete, plus two for each that it adds, so that deletion outpaces any
-// load. Later commits delete the rest, which readers do not see because they honour the watermark.
+// trimBudget is how many chunks and tombstones one commit may delete, plus two for each that it
+// adds, so that deletion outpaces any load. Later commits delete the rest, which readers do not see
+// because they honour the watermark.
 const trimBudget = 2048
 
-// trims maps a queue number to its watermark, for queues that may still have chunks below the watermark.
+// trims maps a queue number to its watermark, for queues that may still have chunks below the
+// watermark.
 type trims map[uint32]uint64
 
 // with returns a copy of t that also includes more.
@@ -124,7 +127,8 @@ func (t trims) with(more []task.HistoryTrim) trims {
 	return sum
 }
 
-// readTrims returns the watermarks of all queues. The file does not record which trims are complete, so all are treated as pending.
+// readTrims returns the watermarks of all queues. The file does not record which trims are
+// complete, so all are treated as pending.
 func readTrims(tx *bbolt.Tx) (trims, error) {
 	t := trims{}
 	err := tx.Bucket([]byte(bucketHistoryMark)).ForEach(func(k, v []byte) error {
@@ -154,8 +158,8 @@ func decodeMark(key, framed []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// trim writes the watermarks that moved, and deletes as much history below the watermarks in todo as the budget allows. It returns the
-// unfinished trims.
+// trim writes the watermarks that moved, and deletes as much history below the watermarks in todo
+// as the budget allows. It returns the unfinished trims.
 func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 	for _, m := range moved {
 		key := markKey(m.Queue)
@@ -200,7 +204,8 @@ func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error)
 	return len(keys) + len(stones), nil
 }
 
-// trimChunks returns the keys of up to budget chunks that are entirely below the watermark, and deletes their index values.
+// trimChunks returns the keys of up to budget chunks that are entirely below the watermark, and
+// deletes their index values.
 func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, error) {
 	var keys [][]byte
 	start := historyKey(queue, 0)
@@ -216,12 +221,12 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 				return nil, err
 			}
 		case !belowMark(next, queue, before+1):
-			// The end of a damaged chunk is unknown. No other chunk starts at or before the watermark, so this one may contain retained
-			// tasks. Keep it.
+			// The end of a damaged chunk is unknown. No other chunk starts at or before the watermark, so
+			// this one may contain retained tasks. Keep it.
 			return keys, nil
 		default:
-			// The damaged chunk is entirely below the watermark. Its index values remain, but readers treat locations below the watermark
-			// as not found.
+			// The damaged chunk is entirely below the watermark. Its index values remain, but readers
+			// treat locations below the watermark as not found.
 			w.logger.Warn("dropping a damaged chunk of the history, which is past its retention", "error", err)
 		}
 		keys = append(keys, k)
@@ -265,7 +270,8 @@ func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]by
 	return keys
 }
 
-// belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and has a sequence number below before.
+// belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and
+// has a sequence number below before.
 func belowMark(key []byte, queue uint32, before uint64) bool {
 	return len(key) == 12 && binary.BigEndian.Uint32(key) == queue && binary.BigEndian.Uint64(key[4:]) < before
 }

@@ -41,8 +41,8 @@ const (
 	asidePattern = "aside-????????T??????.???Z"
 )
 
-// usedNames returns every name that Rowlock creates, replaces or deletes in a data directory, apart from those that match asidePattern.
-// It leaves all other names alone.
+// usedNames returns every name that Rowlock creates, replaces or deletes in a data directory, apart
+// from those that match asidePattern. It leaves all other names alone.
 func usedNames() []string {
 	return []string{
 		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
@@ -57,7 +57,8 @@ func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 // State returns the path of the state file.
 func (d Dir) State() string { return d.path(stateName) }
 
-// Log returns the path of raft.db, which holds the Raft terms and votes and, with LogBolt, the entries.
+// Log returns the path of raft.db, which holds the Raft terms and votes and, with LogBolt, the
+// entries.
 func (d Dir) Log() string { return d.path(logName) }
 
 // Segments returns the directory that holds the Raft log's entries with LogWAL. See package wal.
@@ -75,8 +76,8 @@ func (d Dir) Diverged() string { return d.path(divergedName) }
 // Restoring returns the path of the marker of an unfinished offline restore.
 func (d Dir) Restoring() string { return d.path(restoringName) }
 
-// Images returns the directory of the state files that are staged for an online restore. They survive a restart, because the log entry that
-// installs one may be applied after the restart.
+// Images returns the directory of the state files that are staged for an online restore. They
+// survive a restart, because the log entry that installs one may be applied after the restart.
 func (d Dir) Images() string { return d.path(imagesName) }
 
 // Output returns the directory of task output. See package output.
@@ -91,7 +92,8 @@ func (d Dir) Activity() string { return d.path(activityName) }
 // Socket returns the path of the socket on which an embedded server listens.
 func (d Dir) Socket() string { return d.path(unixsocket.Name) }
 
-// DashboardSocket returns the path of the socket on which an embedded server serves its dashboard to the processes that have joined it.
+// DashboardSocket returns the path of the socket on which an embedded server serves its dashboard
+// to the processes that have joined it.
 func (d Dir) DashboardSocket() string { return d.path(unixsocket.DashboardName) }
 
 // HostSessions returns the path of the list of worker sessions in the process that embeds the server.
@@ -111,8 +113,8 @@ func (d Dir) socketHint() string {
 	return ", which accepts clients at " + unixsocket.Scheme + path + " (--addr, ROWLOCK_ADDR)"
 }
 
-// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open removes them. Only its
-// owner can enter it.
+// Incoming returns the directory of temporary files, such as images in transit and files under
+// construction. Open removes them. Only its owner can enter it.
 func (d Dir) Incoming() string { return d.path(incomingName) }
 
 // SetAsideCommands returns the directory of the commands that an operator has removed from the log.
@@ -126,8 +128,8 @@ func (d Dir) create() error {
 	return nil
 }
 
-// clean removes the temporary files from Incoming, and leaves a directory that only its owner can enter. The caller must hold the
-// directory's lock.
+// clean removes the temporary files from Incoming, and leaves a directory that only its owner can
+// enter. The caller must hold the directory's lock.
 func (d Dir) clean() error {
 	path := d.Incoming()
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSymlink { // files cannot be moved from another file system
@@ -164,13 +166,14 @@ func exists(path string) (bool, error) {
 // dirLock is the locked file of a data directory.
 type dirLock struct{ *os.File }
 
-// Close releases the lock. Closing the file is not enough, because a child process shares it between fork and exec.
+// Close releases the lock. Closing the file is not enough, because a child process shares it
+// between fork and exec.
 func (l *dirLock) Close() error {
 	return errors.Join(syscall.Flock(int(l.Fd()), syscall.LOCK_UN), l.File.Close())
 }
 
-// lockDir locks the directory until the lock is closed or the process exits. Every use of a data directory starts here, so this is where
-// another program's directory is refused.
+// lockDir locks the directory until the lock is closed or the process exits. Every use of a data
+// directory starts here, so this is where another program's directory is refused.
 func lockDir(d Dir) (*dirLock, error) {
 	if err := d.own(); err != nil {
 		return nil, err
@@ -186,7 +189,8 @@ func lockDir(d Dir) (*dirLock, error) {
 		}
 		return nil, fmt.Errorf("lock data directory %s: %w", d, err)
 	}
-	// The process ID is used only in error messages. Ignore write errors, so that a member can start on a full disk.
+	// The process ID is used only in error messages. Ignore write errors, so that a member can start
+	// on a full disk.
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
@@ -198,7 +202,8 @@ func lockDir(d Dir) (*dirLock, error) {
 	return &dirLock{f}, nil
 }
 
-// InUse reports whether a process holds the lock of a data directory. It changes nothing, and is cheap enough to poll.
+// InUse reports whether a process holds the lock of a data directory. It changes nothing, and is
+// cheap enough to poll.
 func InUse(dir string) bool {
 	f, err := os.Open(Dir(dir).Lock())
 	if err != nil {
@@ -226,8 +231,9 @@ func lockOwner(f *os.File) string {
 // maxDivergence is the size limit of the divergence marker's text in bytes.
 const maxDivergence = 4096
 
-// MarkDiverged durably records that the state in dir differs from the cluster's. A server refuses to start from a marked directory. text
-// describes the difference. The caller must hold the directory's lock, for example through an open Store.
+// MarkDiverged durably records that the state in dir differs from the cluster's. A server refuses
+// to start from a marked directory. text describes the difference. The caller must hold the
+// directory's lock, for example through an open Store.
 func MarkDiverged(dir, text string) error {
 	text = text[:min(len(text), maxDivergence)]
 	if err := disk.WriteDurably(Dir(dir).Diverged(), []byte(text+"\n")); err != nil {
@@ -236,7 +242,8 @@ func MarkDiverged(dir, text string) error {
 	return nil
 }
 
-// Divergence reports whether dir is marked as diverged, and returns the text that was passed to MarkDiverged.
+// Divergence reports whether dir is marked as diverged, and returns the text that was passed to
+// MarkDiverged.
 func Divergence(dir string) (string, bool, error) {
 	f, err := os.Open(Dir(dir).Diverged())
 	if errors.Is(err, fs.ErrNotExist) {

@@ -19,7 +19,8 @@ func (c *Replace) needs(w *needWalk) {
 	w.yield(d)
 }
 
-// apply enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and blocked tasks are refused.
+// apply enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and
+// blocked tasks are refused.
 func (c *Replace) apply(m *Machine) Result {
 	s := m.index.get(c.ID)
 	if s == 0 {
@@ -45,8 +46,9 @@ func (c *Replace) apply(m *Machine) Result {
 	return Result{Items: []Item{item}}
 }
 
-// amend copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead letter, and makes it runnable. The amended
-// task keeps its ID, so it stays in its workflow and batch.
+// amend copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead
+// letter, and makes it runnable. The amended task keeps its ID, so it stays in its workflow and
+// batch.
 func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 	q, code := m.queueFor(to.Queue)
 	switch {
@@ -142,8 +144,8 @@ func (c *Delete) apply(m *Machine) Result {
 	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
 }
 
-// delete removes a task without adding it to the history. It refuses a running task. If the argument only is not None, it also refuses a
-// task in any other state.
+// delete removes a task without adding it to the history. It refuses a running task. If the
+// argument only is not None, it also refuses a task in any other state.
 func (m *Machine) delete(s slot, r *record, only State) Code {
 	if r.state == Running || only != None && r.state != only {
 		return WrongState

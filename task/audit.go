@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// AuditNote describes who performed which action. Reason is truncated to 1 KiB and the other fields to 256 bytes. From LevelAuditTargets
-// on, Target may have 16 KiB.
+// AuditNote describes who performed which action. Reason is truncated to 1 KiB and the other fields
+// to 256 bytes. From LevelAuditTargets on, Target may have 16 KiB.
 type AuditNote struct {
 	Who     string
 	From    string // origin of the request
@@ -20,16 +20,17 @@ type AuditNote struct {
 	Reason  string
 	Outcome string // result of an action that has no command
 
-	// Team is charged for the record, and Queues lists the queues that a reader other than an administrator must have to see it. They
-	// require Machine.SupportsTeams. The record's hash omits them, so that earlier versions can verify it.
+	// Team is charged for the record, and Queues lists the queues that a reader other than an
+	// administrator must have to see it. They require Machine.SupportsTeams. The record's hash omits
+	// them, so that earlier versions can verify it.
 	Team, Queues Team
 }
 
-// Audited applies a command and adds an audit record for it in the same step. The result is that of the wrapped command. Without a command,
-// Audited only adds the record.
+// Audited applies a command and adds an audit record for it in the same step. The result is that of
+// the wrapped command. Without a command, Audited only adds the record.
 //
-// An Audited may wrap a Request or be wrapped in one. Either way, a retried request is recorded once. Nothing is recorded for a command
-// that returns ResolveAgain.
+// An Audited may wrap a Request or be wrapped in one. Either way, a retried request is recorded
+// once. Nothing is recorded for a command that returns ResolveAgain.
 type Audited struct {
 	Note    AuditNote
 	Command Command // may be nil
@@ -44,14 +45,17 @@ type AuditRecord struct {
 	// Code is the command's result. It is OK if any part of the command succeeded.
 	Code    Code
 	Changed uint32 // number of tasks or other records changed
-	// Hash is the SHA-256 of the previous record's hash and this record. Changing or omitting a record changes all later hashes.
+	// Hash is the SHA-256 of the previous record's hash and this record. Changing or omitting a
+	// record changes all later hashes.
 	Hash [sha256.Size]byte
-	// Kept marks a record in the reserve. Only such a record has PreviousHash, because its predecessor may be gone.
+	// Kept marks a record in the reserve. Only such a record has PreviousHash, because its
+	// predecessor may be gone.
 	Kept         bool
 	PreviousHash [sha256.Size]byte
 }
 
-// Limits of the audit log. The newest record is always kept, because the next record's hash depends on it.
+// Limits of the audit log. The newest record is always kept, because the next record's hash depends
+// on it.
 const (
 	maxAudits      = 50_000
 	maxAuditBytes  = 16 << 20
@@ -174,10 +178,12 @@ func (m *Machine) appendAudit(r AuditRecord) {
 	m.dirty.bytes += len(e.value)
 }
 
-// setting is a command that may request what is already in effect. Its audit record then counts no change.
+// setting is a command that may request what is already in effect. Its audit record then counts no
+// change.
 type setting interface{ isNoOp(m *Machine) bool }
 
-// deferring is a command that leaves its changes to later Ticks. Its audit record counts Items[0].Other changes.
+// deferring is a command that leaves its changes to later Ticks. Its audit record counts
+// Items[0].Other changes.
 type deferring interface{ defersChanges() }
 
 // truncateText truncates s to at most limit bytes and removes invalid UTF-8.
@@ -243,7 +249,8 @@ func (m *Machine) Audit(after uint64, limit int) []AuditRecord {
 	return a.read(from, min(from+uint64(max(limit, 0)), n))
 }
 
-// AuditBefore returns up to limit records with sequences less than before, newest first. If before is 0, it starts at the newest record.
+// AuditBefore returns up to limit records with sequences less than before, newest first. If before
+// is 0, it starts at the newest record.
 func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
 	a := &m.audit
 	to := uint64(len(a.entries))
@@ -280,8 +287,8 @@ func (m *Machine) AuditChain() (first uint64, before [sha256.Size]byte) {
 	return m.audit.first, before
 }
 
-// VerifyAudit checks the hash chain of consecutive records, oldest first, given the hash of their predecessor. The error names the first
-// record that fails the check.
+// VerifyAudit checks the hash chain of consecutive records, oldest first, given the hash of their
+// predecessor. The error names the first record that fails the check.
 func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 	var b []byte
 	for i := range records {
@@ -298,7 +305,8 @@ func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 	return nil
 }
 
-// append encodes the previous record's hash followed by the record. The record's own hash is the SHA-256 of this encoding.
+// append encodes the previous record's hash followed by the record. The record's own hash is the
+// SHA-256 of this encoding.
 func (r *AuditRecord) append(b []byte, before [sha256.Size]byte) []byte {
 	b = append(b, recordVersion)
 	b = append(b, before[:]...)
@@ -326,7 +334,8 @@ func (n *AuditNote) read(r *reader) {
 	n.Outcome = r.string()
 }
 
-// appendScope appends the team and queues, if there are any. They start with a zero byte, which is not an opcode.
+// appendScope appends the team and queues, if there are any. They start with a zero byte, which is
+// not an opcode.
 func (n *AuditNote) appendScope(b []byte) []byte {
 	if n.level() == BaseLevel {
 		return b
@@ -371,7 +380,8 @@ func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	return a, before, r.done()
 }
 
-// appendChanged appends the records that were added or dropped since the last checkpoint, and marks them as saved.
+// appendChanged appends the records that were added or dropped since the last checkpoint, and marks
+// them as saved.
 func (a *audit) appendChanged(out []Record) []Record {
 	for _, sequence := range a.deleted {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
@@ -450,9 +460,9 @@ func (c *Audited) decode(r *reader) {
 	}
 }
 
-// AuditGroup adds one audit record for the commands that follow it in its entry. The record has the sum of their changes, or the first
-// refusal if all were refused. Replayed commands do not count, so a repeated request is recorded once. The result of the AuditGroup command
-// itself is empty.
+// AuditGroup adds one audit record for the commands that follow it in its entry. The record has the
+// sum of their changes, or the first refusal if all were refused. Replayed commands do not count,
+// so a repeated request is recorded once. The result of the AuditGroup command itself is empty.
 type AuditGroup struct {
 	Note     AuditNote
 	Commands uint32
@@ -485,8 +495,9 @@ type auditGroup struct {
 	executed bool
 }
 
-// observe adds a command's result to the current group, and adds the audit record when the group ends. It is called after each command of
-// an entry. last marks the entry's last command, which ends the group even if the group expected more commands.
+// observe adds a command's result to the current group, and adds the audit record when the group
+// ends. It is called after each command of an entry. last marks the entry's last command, which
+// ends the group even if the group expected more commands.
 func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
 	if g.left == 0 {
 		if begin, ok := c.(*AuditGroup); ok {
@@ -511,15 +522,17 @@ func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
 	}
 }
 
-// maxAuditTarget is the maximum length of a target in bytes from LevelAuditTargets on. Any 1,000 IDs take less than 12 KiB.
+// maxAuditTarget is the maximum length of a target in bytes from LevelAuditTargets on. Any 1,000
+// IDs take less than 12 KiB.
 const maxAuditTarget = 16 << 10
 
-// auditIDsPrefix precedes the packed IDs at the end of a target. The IDs are part of the target, and not a field of their own, so that
-// earlier versions can verify the record's hash.
+// auditIDsPrefix precedes the packed IDs at the end of a target. The IDs are part of the target,
+// and not a field of their own, so that earlier versions can verify the record's hash.
 const auditIDsPrefix = ", ids:"
 
-// AuditTarget appends a set of task IDs to the text of a target. Each run of consecutive IDs is two varints, the distance from the end of
-// the previous run and the number of further IDs, and the list is in URL-safe base64.
+// AuditTarget appends a set of task IDs to the text of a target. Each run of consecutive IDs is two
+// varints, the distance from the end of the previous run and the number of further IDs, and the
+// list is in URL-safe base64.
 func AuditTarget(text string, ids []ID) string {
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
 	var packed []byte

@@ -19,8 +19,9 @@ type TaskChange struct {
 	Record      []byte
 	Payload     []byte
 	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
-	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this new task. Payload is then nil. That
-	// task is also in the checkpoint, so the payload must be copied before the checkpoint changes it.
+	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this
+	// new task. Payload is then nil. That task is also in the checkpoint, so the payload must be
+	// copied before the checkpoint changes it.
 	PayloadFrom ID
 }
 
@@ -30,9 +31,11 @@ type Finished struct {
 	Sequence uint64 // in its queue's history
 	Record   []byte // without the payload; see StoredRecord
 	Payload  []byte
-	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live record in the state file.
+	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live
+	// record in the state file.
 	PayloadOnDisk bool
-	// PayloadFrom, unless it is 0, is the task from whose live record the payload must be copied instead; see TaskChange.PayloadFrom.
+	// PayloadFrom, unless it is 0, is the task from whose live record the payload must be copied
+	// instead; see TaskChange.PayloadFrom.
 	PayloadFrom ID
 
 	missing *missingValues // nil if Record is complete
@@ -50,8 +53,8 @@ type HistoryTrim struct {
 	Before uint64
 }
 
-// Checkpoint holds all changes since the previous checkpoint. Writing it to the state file atomically makes the file equal to the
-// machine at the time of Freeze.
+// Checkpoint holds all changes since the previous checkpoint. Writing it to the state file
+// atomically makes the file equal to the machine at the time of Freeze.
 //
 // Invariant: the slices stay valid and unchanged until Machine.Committed.
 type Checkpoint struct {
@@ -67,10 +70,12 @@ type Checkpoint struct {
 	versions   series[Record] // encoded versions of records; Frozen puts the last version of each in Records
 }
 
-// dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has yet to capture.
+// dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has
+// yet to capture.
 //
-// Apply continues while a checkpoint is captured, so a task could change between Freeze and its capture. To keep the checkpoint a
-// consistent snapshot, touch captures a task of the frozen generation before its first change.
+// Apply continues while a checkpoint is captured, so a task could change between Freeze and its
+// capture. To keep the checkpoint a consistent snapshot, touch captures a task of the frozen
+// generation before its first change.
 type dirtySet struct {
 	gen           uint8          // current generation; alternates between 1 and 2, as only two exist at a time
 	tasks         []slot         // tasks changed in this generation; a slot may have been freed or reused
@@ -105,7 +110,8 @@ const (
 	encodeChunkSize = 1 << 20
 	// maxSpareChunks is how many chunks are kept for the next generation.
 	maxSpareChunks = 1
-	// maxSpareSlots is the largest list of changed tasks or records whose memory is reused by the next generation.
+	// maxSpareSlots is the largest list of changed tasks or records whose memory is reused by the
+	// next generation.
 	maxSpareSlots = 1 << 16
 	// recordOverhead approximates the size of a live task in a checkpoint, without its payload.
 	recordOverhead = 96
@@ -173,7 +179,8 @@ func (m *Machine) touch(s slot, r *record) {
 // DirtyBytes returns the approximate size of the next checkpoint.
 func (m *Machine) DirtyBytes() int { return m.dirty.bytes }
 
-// Freeze begins a checkpoint of the current state. It needs the write lock. The previous checkpoint must have been ended with Committed.
+// Freeze begins a checkpoint of the current state. It needs the write lock. The previous checkpoint
+// must have been ended with Committed.
 func (m *Machine) Freeze() {
 	d := &m.dirty
 	if d.cp != nil {
@@ -220,8 +227,9 @@ func (m *Machine) Freeze() {
 	d.chunk = nil
 }
 
-// Capture encodes up to n of the frozen tasks and reports whether all are captured. It needs the write lock, which may be released between
-// calls, because touch captures a task before Apply changes it.
+// Capture encodes up to n of the frozen tasks and reports whether all are captured. It needs the
+// write lock, which may be released between calls, because touch captures a task before Apply
+// changes it.
 func (m *Machine) Capture(n int) bool {
 	d := &m.dirty
 	for ; n > 0 && d.next < len(d.frozen); n-- {
@@ -288,7 +296,8 @@ func (d *dirtySet) keepLast() {
 	}
 }
 
-// Frozen returns the captured checkpoint. It stays valid, and may be read without a lock, until Committed.
+// Frozen returns the captured checkpoint. It stays valid, and may be read without a lock, until
+// Committed.
 func (m *Machine) Frozen() *Checkpoint {
 	d := &m.dirty
 	if d.cp == nil || d.frozenGen != 0 {
@@ -313,10 +322,12 @@ func (m *Machine) Frozen() *Checkpoint {
 	return d.cp
 }
 
-// Shed evicts payloads that the frozen checkpoint has made durable, until the cached bytes are within payloadBudget. The newest tasks are
-// evicted first, because they are leased last. Dormant tasks are evicted regardless of the budget.
+// Shed evicts payloads that the frozen checkpoint has made durable, until the cached bytes are
+// within payloadBudget. The newest tasks are evicted first, because they are leased last. Dormant
+// tasks are evicted regardless of the budget.
 //
-// Shed examines up to n tasks and reports whether it is done. It needs the write lock, which may be released between calls.
+// Shed examines up to n tasks and reports whether it is done. It needs the write lock, which may be
+// released between calls.
 func (m *Machine) Shed(payloadBudget, n int) bool {
 	d := &m.dirty
 	for ; len(d.dormant) > 0; n-- {
@@ -339,8 +350,9 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 	return true
 }
 
-// Committed tells the machine that the frozen checkpoint is durable. The checkpoint's history is read from disk from now on, and any
-// eviction that Shed has not done is completed. It needs the write lock.
+// Committed tells the machine that the frozen checkpoint is durable. The checkpoint's history is
+// read from disk from now on, and any eviction that Shed has not done is completed. It needs the
+// write lock.
 func (m *Machine) Committed(payloadBudget int) {
 	d := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)

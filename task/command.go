@@ -8,13 +8,14 @@ type Duration = int64
 
 // Command is a state change that is proposed through the log. opcode.go lists all command types.
 //
-// A command describes itself with these methods, which have no defaults, so that the compiler reports an omission. It may also implement
-// predictable, setting or deferring.
+// A command describes itself with these methods, which have no defaults, so that the compiler
+// reports an omission. It may also implement predictable, setting or deferring.
 type Command interface {
 	opcode() opcode
 	encode(b []byte) []byte
 	decode(r *reader)
-	// level returns the lowest feature level whose versions know the command and all the fields that it sets; see LevelOf.
+	// level returns the lowest feature level whose versions know the command and all the fields that
+	// it sets; see LevelOf.
 	level() uint32
 	// creates returns what the command creates if it is accepted, as far as its fields tell.
 	creates() creation
@@ -24,8 +25,9 @@ type Command interface {
 	apply(m *Machine) Result
 }
 
-// creation counts the records with new IDs that a command creates. It omits those that depend on the state, such as the tasks of a
-// schedule's tick, so the number of IDs that Machine.Footprint predicts is exact only for a predictable command.
+// creation counts the records with new IDs that a command creates. It omits those that depend on
+// the state, such as the tasks of a schedule's tick, so the number of IDs that Machine.Footprint
+// predicts is exact only for a predictable command.
 type creation struct {
 	tasks     int
 	otherIDs  int // batches and bulk operations, which take their IDs from the same counter as tasks
@@ -50,22 +52,24 @@ func Inner(c Command) Command {
 	}
 }
 
-// Request makes a command idempotent by an ID that the caller chose (up to 64 bytes), remembered for 24 h.
+// Request makes a command idempotent by an ID that the caller chose (up to 64 bytes), remembered
+// for 24 h.
 type Request struct {
 	ID      string
 	Command Command
 	// Owner scopes ID to a caller. If it is empty, the ID is shared. See LevelRequestOwners.
 	Owner string
-	// SkipShared makes a request with an Owner ignore the shared response for ID. The proposer sets it if that response belongs to another
-	// caller.
+	// SkipShared makes a request with an Owner ignore the shared response for ID. The proposer sets
+	// it if that response belongs to another caller.
 	SkipShared bool
 }
 
 // Label is one label of a task or worker.
 type Label struct{ Key, Value string }
 
-// Backoff determines how long a failed task waits before its next attempt. The delay is Initial * Multiplier^(failures-1), capped at
-// Maximum, and jittered within its upper half. If Delays is set, it replaces this formula, and its last element repeats.
+// Backoff determines how long a failed task waits before its next attempt. The delay is Initial *
+// Multiplier^(failures-1), capped at Maximum, and jittered within its upper half. If Delays is set,
+// it replaces this formula, and its last element repeats.
 type Backoff struct {
 	Initial    Duration
 	Maximum    Duration
@@ -127,11 +131,13 @@ type NewTask struct {
 	outside    bool        // a task outside one of its quotas has added it; see MarkOutside
 }
 
-// Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder
-// of the unique key. ResolveAgain refuses the whole command.
+// Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes
+// UniqueTaken and Existing, ID is the holder of the unique key. ResolveAgain refuses the whole
+// command.
 //
-// The command is idempotent by (Producer, Sequence, Part) or, if wrapped in a Request, by the request ID. Part lets one request span
-// several log entries. A retry must be split into the same parts.
+// The command is idempotent by (Producer, Sequence, Part) or, if wrapped in a Request, by the
+// request ID. Part lets one request span several log entries. A retry must be split into the same
+// parts.
 type Enqueue struct {
 	Producer   uint64
 	Sequence   uint64
@@ -139,7 +145,8 @@ type Enqueue struct {
 	AckedBelow uint64
 	Tasks      []NewTask
 	Owner      string // the caller; another owner's Producer yields UnknownProducer
-	// Digest is returned in Items[0].Other, so that a recorded response tells which input it was for. It requires LevelEnqueueDigest.
+	// Digest is returned in Items[0].Other, so that a recorded response tells which input it was for.
+	// It requires LevelEnqueueDigest.
 	Digest uint64
 }
 
@@ -151,13 +158,14 @@ type OpenProducer struct {
 
 // QueueWeight is a queue that a session serves in proportion to Weight (1 to 1000).
 //
-// From levelQueuePatterns on, Queue may be a pattern (see MatchQueue). All matching queues share its weight. A queue that matches several
-// entries of a session belongs to the entry with its exact name, or otherwise to the longest pattern.
+// From levelQueuePatterns on, Queue may be a pattern (see MatchQueue). All matching queues share
+// its weight. A queue that matches several entries of a session belongs to the entry with its exact
+// name, or otherwise to the longest pattern.
 type QueueWeight struct {
 	Queue  string
 	Weight uint16
-	// MaxRunning limits the session's running tasks in the queue, or in each queue of a pattern. 0 is unlimited. It requires
-	// levelQueuePatterns.
+	// MaxRunning limits the session's running tasks in the queue, or in each queue of a pattern. 0 is
+	// unlimited. It requires levelQueuePatterns.
 	MaxRunning uint16
 }
 
@@ -168,51 +176,58 @@ type OpenSession struct {
 	Queues []QueueWeight
 	Kinds  []string // empty means all kinds
 	Labels []Label
-	// TTL is how long the session lives without contact, or 0 for the leader's setting. It requires LevelSessionTerms.
+	// TTL is how long the session lives without contact, or 0 for the leader's setting. It requires
+	// LevelSessionTerms.
 	TTL Duration
 	// Local means that the worker runs in the server's process. It requires LevelSessionTerms.
 	Local bool
-	// Team is the team that the leader charges when it admits the command; see Machine.AdmitsSession. It is not written to the log.
+	// Team is the team that the leader charges when it admits the command; see Machine.AdmitsSession.
+	// It is not written to the log.
 	Team Team
 }
 
 // CloseSession ends a session gracefully. Its tasks are requeued without counting an attempt.
 type CloseSession struct{ Session uint64 }
 
-// DrainSession stops new leases to a session, which keeps the leases that it holds. The session drains until it ends, even across leader
-// changes. The command is idempotent. Items[0].Code is UnknownSession if the session has ended.
+// DrainSession stops new leases to a session, which keeps the leases that it holds. The session
+// drains until it ends, even across leader changes. The command is idempotent. Items[0].Code is
+// UnknownSession if the session has ended.
 type DrainSession struct{ Session uint64 }
 
 // Expiry is one session whose worker has been silent for too long.
 type Expiry struct {
 	Session uint64
-	// Started are the tokens of tasks that the worker acknowledged starting; only these count as worker deaths.
+	// Started are the tokens of tasks that the worker acknowledged starting; only these count as
+	// worker deaths.
 	Started []uint64
 }
 
-// ExpireSessions ends the sessions of dead workers. Items[i].Code is each session's outcome. Term is the proposer's Raft term. The command
-// is refused in any other term, so that a deposed leader cannot expire sessions.
+// ExpireSessions ends the sessions of dead workers. Items[i].Code is each session's outcome. Term
+// is the proposer's Raft term. The command is refused in any other term, so that a deposed leader
+// cannot expire sessions.
 type ExpireSessions struct {
 	Term     uint64
 	Sessions []Expiry
 }
 
-// Silence is how long a session had sent no heartbeat when the command was proposed. For is 0 if heartbeats have resumed.
+// Silence is how long a session had sent no heartbeat when the command was proposed. For is 0 if
+// heartbeats have resumed.
 type Silence struct {
 	Session uint64
 	For     Duration
 }
 
-// MarkSilent records when sessions became silent, so that the next leader continues their countdown. Otherwise frequent elections could
-// keep a dead worker's session alive indefinitely. Items[i].Code is each session's outcome. Term is the proposer's Raft term, and the
-// command is refused in any other term.
+// MarkSilent records when sessions became silent, so that the next leader continues their
+// countdown. Otherwise frequent elections could keep a dead worker's session alive indefinitely.
+// Items[i].Code is each session's outcome. Term is the proposer's Raft term, and the command is
+// refused in any other term.
 type MarkSilent struct {
 	Term     uint64
 	Silences []Silence
 }
 
-// Lease leases up to Max pending tasks from the session's queues: Items[i] = {ID, Other: token, State}. Result.Leased has the data that the
-// worker needs.
+// Lease leases up to Max pending tasks from the session's queues: Items[i] = {ID, Other: token,
+// State}. Result.Leased has the data that the worker needs.
 type Lease struct {
 	Session uint64
 	Max     uint32
@@ -230,13 +245,17 @@ const (
 	OutcomeSnooze
 	// OutcomeRelease requeues the task immediately, without counting the attempt.
 	OutcomeRelease
-	// OutcomeCrash reports that the handler's process died, which counts as a worker death. It requires LevelCrashOutcome.
+	// OutcomeCrash reports that the handler's process died, which counts as a worker death. It
+	// requires LevelCrashOutcome.
 	OutcomeCrash
-	// OutcomeSuspend ends the lease until the journal entries in Await are ready, without counting the attempt. It requires LevelSteps.
+	// OutcomeSuspend ends the lease until the journal entries in Await are ready, without counting
+	// the attempt. It requires LevelSteps.
 	OutcomeSuspend
-	// OutcomeLost ends a lease that its worker no longer lists. Only the leader proposes it. It requires LevelLostLeases.
+	// OutcomeLost ends a lease that its worker no longer lists. Only the leader proposes it. It
+	// requires LevelLostLeases.
 	OutcomeLost
-	// OutcomeUnstarted releases a task whose handler was never called, and undoes its lease. It requires LevelUnstarted.
+	// OutcomeUnstarted releases a task whose handler was never called, and undoes its lease. It
+	// requires LevelUnstarted.
 	OutcomeUnstarted
 
 	outcomeCount
@@ -253,19 +272,21 @@ type Outcome struct {
 	Session uint64       // if not 0, the lease must belong to this session
 	Await   []uint32     // entry numbers that a suspension waits for; empty means all pending entries
 	First   bool         // a suspension ends at the first ready entry
-	// Shielded means that a graceful cancellation does not interrupt the suspension. It requires LevelStepRules.
+	// Shielded means that a graceful cancellation does not interrupt the suspension. It requires
+	// LevelStepRules.
 	Shielded bool
 	// UsedSteps means that the attempt has started a step. It requires LevelKnownSteps.
 	UsedSteps bool
-	// MissedSteps names the recorded entries that the handler had not reached when it completed or suspended. It requires
-	// LevelStepRepairs.
+	// MissedSteps names the recorded entries that the handler had not reached when it completed or
+	// suspended. It requires LevelStepRepairs.
 	MissedSteps []string
-	// Hold makes a snooze hold the task's fair key for Delay, during which the task is pending. It requires LevelHolds.
+	// Hold makes a snooze hold the task's fair key for Delay, during which the task is pending. It
+	// requires LevelHolds.
 	Hold *KeyHold
 }
 
-// Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the
-// recorded outcome in the history by its token.
+// Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state.
+// On NotLive, the proposer looks for the recorded outcome in the history by its token.
 type Finish struct{ Outcomes []Outcome }
 
 // ProgressItem is a worker's progress report for one task.
@@ -286,12 +307,12 @@ type Cancel struct {
 	Grace Duration
 }
 
-// Replace enqueues a new task and cancels a scheduled, pending or dead-lettered task in the same step, so that workers never receive both.
-// Items[0] describes the new task, as for Enqueue. With the code NotLive or WrongState, Items[0] has the old task's ID, and nothing was
-// changed.
+// Replace enqueues a new task and cancels a scheduled, pending or dead-lettered task in the same
+// step, so that workers never receive both. Items[0] describes the new task, as for Enqueue. With
+// the code NotLive or WrongState, Items[0] has the old task's ID, and nothing was changed.
 //
-// A task in a workflow or batch is changed in place instead: it receives the new task's payload, queue, priority and timeout, and Items[0]
-// has the ID of the changed task.
+// A task in a workflow or batch is changed in place instead: it receives the new task's payload,
+// queue, priority and timeout, and Items[0] has the ID of the changed task.
 type Replace struct {
 	ID   ID
 	Task NewTask
@@ -307,8 +328,8 @@ type Retry struct {
 // Delete removes live tasks that aren't running: Items[i] = {ID, Code, State}.
 type Delete struct {
 	IDs []ID
-	// Only, unless it is None, restricts the deletion to tasks in this state. A caller that deletes the result of a listing sets Only,
-	// because a task may have changed state since the listing.
+	// Only, unless it is None, restricts the deletion to tasks in this state. A caller that deletes
+	// the result of a listing sets Only, because a task may have changed state since the listing.
 	Only State
 }
 
@@ -322,11 +343,13 @@ type FinishedRef struct {
 // DeleteFinished removes finished tasks from the history: Items[i] = {ID, Code}.
 type DeleteFinished struct{ Refs []FinishedRef }
 
-// Reset revokes the leases of running tasks and requeues them without counting an attempt: Items[i] = {ID, Code, State}.
+// Reset revokes the leases of running tasks and requeues them without counting an attempt: Items[i]
+// = {ID, Code, State}.
 type Reset struct{ IDs []ID }
 
-// ResetQuiet is a Reset of the running tasks that have shown no progress since Before. The condition is evaluated when the command is
-// applied. A task that has made progress or restarted since the caller checked keeps its lease, and its code is WrongState.
+// ResetQuiet is a Reset of the running tasks that have shown no progress since Before. The
+// condition is evaluated when the command is applied. A task that has made progress or restarted
+// since the caller checked keeps its lease, and its code is WrongState.
 type ResetQuiet struct {
 	IDs    []ID
 	Before Time
@@ -355,7 +378,8 @@ type SetQueue struct {
 	Queue    string
 	Fields   SettingsField
 	Settings QueueSettings
-	// Team is the team that the leader charges for fair weights; see Machine.AdmitsWeights. It is not written to the log.
+	// Team is the team that the leader charges for fair weights; see Machine.AdmitsWeights. It is not
+	// written to the log.
 	Team Team
 }
 
@@ -383,21 +407,24 @@ type SetQueueMode struct {
 // DeleteQueue removes a queue that has no live tasks, together with its settings and history.
 type DeleteQueue struct{ Queue string }
 
-// PurgeQueue has the following Ticks delete the queue's currently waiting (scheduled, blocked and pending) tasks. Items[0].Other is their
-// number.
+// PurgeQueue has the following Ticks delete the queue's currently waiting (scheduled, blocked and
+// pending) tasks. Items[0].Other is their number.
 type PurgeQueue struct{ Queue string }
 
-// Tick fires due timers and continues the work that earlier commands started, up to maxTransitions transitions.
+// Tick fires due timers and continues the work that earlier commands started, up to maxTransitions
+// transitions.
 type Tick struct{}
 
-// Checksum asks every member to compute its state hash after this entry. It also announces the result of an earlier round: a strict
-// majority of the voters had Hash after the entry with index Agreed. Agreed is 0 if there is no result yet. The command does not change the
-// state. The machine passes the command to its owner in Effects.
+// Checksum asks every member to compute its state hash after this entry. It also announces the
+// result of an earlier round: a strict majority of the voters had Hash after the entry with index
+// Agreed. Agreed is 0 if there is no result yet. The command does not change the state. The machine
+// passes the command to its owner in Effects.
 type Checksum struct {
 	Agreed uint64
 	Hash   uint64
 }
 
-// RaiseFeatureLevel enables the features up to Level. All members must support that level; a member that does not cannot apply the command
-// and exits. The code is Invalid if the current level is higher.
+// RaiseFeatureLevel enables the features up to Level. All members must support that level; a member
+// that does not cannot apply the command and exits. The code is Invalid if the current level is
+// higher.
 type RaiseFeatureLevel struct{ Level uint32 }

@@ -1,32 +1,38 @@
-// Package task is the replicated state machine: tasks, queues, leases and sessions, and the single table of transitions between their
-// states. It is pure: it uses no clock, I/O, randomness, goroutines or locks, and no result depends on map order. The same commands produce
-// the same state and results on every member.
+// Package task is the replicated state machine: tasks, queues, leases and sessions, and the single
+// table of transitions between their states. It is pure: it uses no clock, I/O, randomness,
+// goroutines or locks, and no result depends on map order. The same commands produce the same state
+// and results on every member.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 //
-// Commands are grouped into entries (AppendHeader, AppendCommand), one per Raft log entry. Apply applies an entry and returns its results
-// and effects as values. The entry carries the time, jitter seeds and all other nondeterministic input.
+// Commands are grouped into entries (AppendHeader, AppendCommand), one per Raft log entry. Apply
+// applies an entry and returns its results and effects as values. The entry carries the time,
+// jitter seeds and all other nondeterministic input.
 //
-// The package does no persistence. Freeze, Capture and Committed expose changes as a Checkpoint, and a Loader rebuilds a machine from
-// stored records.
+// The package does no persistence. Freeze, Capture and Committed expose changes as a Checkpoint,
+// and a Loader rebuilds a machine from stored records.
 //
 // # Subjects
 //
-// A subject's files start with its name. A larger subject has its commands in *_command.go, its persistent form in *_record.go and its
-// read API in *_view.go.
+// A subject's files start with its name. A larger subject has its commands in *_command.go, its
+// persistent form in *_record.go and its read API in *_view.go.
 //
-//   - The lifecycle of a task: it is enqueued, leased and finished, a tick fires its timers, an operator may change it, and it ends in the
-//     history or as a dead letter, which may create a failure task. One function changes a task's state, by the transition table.
-//   - Dispatch order: the ready tree orders pending tasks by priority, fair key and age. Singleton and sticky keys, rate limits, holds, breakers and
-//     the limits of single keys decide which of them a lease may take. A queue can share time among its fair keys, and put begun work first.
-//   - Queues and their settings, and the sessions of workers: which queues they serve, when they expire, and how lost leases and worker
-//     deaths isolate a task.
+//   - The lifecycle of a task: it is enqueued, leased and finished, a tick fires its timers, an
+//     operator may change it, and it ends in the history or as a dead letter, which may create a
+//     failure task. One function changes a task's state, by the transition table.
+//   - Dispatch order: the ready tree orders pending tasks by priority, fair key and age. Singleton
+//     and sticky keys, rate limits, holds, breakers and the limits of single keys decide which of
+//     them a lease may take. A queue can share time among its fair keys, and put begun work first.
+//   - Queues and their settings, and the sessions of workers: which queues they serve, when they
+//     expire, and how lost leases and worker deaths isolate a task.
 //   - Deduplication: unique keys, and the responses that are recorded for producers and request IDs.
 //   - Groups of tasks: dependencies and parents, workflows, and batches with their callbacks.
 //   - Durable steps: a task's journal, with its waits, children, signals, races, failures and retries.
 //   - Schedules: firing ticks, the overlap policies, the ledger of ticks and the outcomes of runs.
-//   - Changes to many tasks: bulk operations, sweeps for purges and cancellations, imports and restores.
-//   - Limits: quotas and their meter, the shares of teams, the memory footprint and the eviction of finished work.
+//   - Changes to many tasks: bulk operations, sweeps for purges and cancellations, imports and
+//     restores.
+//   - Limits: quotas and their meter, the shares of teams, the memory footprint and the eviction of
+//     finished work.
 //   - Documents, such as tokens and alerts, and the audit log.
 //   - Observation, which does not affect the state: events, tallies of activity and search.
 //   - Time: the state time never decreases, except in a rewind, which corrects the stored times.
@@ -51,8 +57,8 @@
 // A subject keeps its state in a field of Machine, and connects to the rest as follows:
 //
 //   - Each of its commands implements Command, and has a row in commandTypes.
-//   - Each kind of record has a row in recordKinds, which serves loading, checkpoints, the state hash, timers, the footprint, rewinding and
-//     Check.
+//   - Each kind of record has a row in recordKinds, which serves loading, checkpoints, the state
+//     hash, timers, the footprint, rewinding and Check.
 //   - level.go names what each feature level allows, and tail.go says how an encoding gains a field.
 //
 // Holds (holdTable) are the model for a new subject. docs/ARCHITECTURE.md lists the steps.

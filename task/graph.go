@@ -5,17 +5,20 @@ import (
 	"strings"
 )
 
-// EnqueueGraph creates a workflow: either all of its tasks or none. Member edges may refer only to earlier tasks, which rules out cycles.
+// EnqueueGraph creates a workflow: either all of its tasks or none. Member edges may refer only to
+// earlier tasks, which rules out cycles.
 //
-// On success, Items[i] = {ID, State}, and the first task's ID is also the workflow's. If a task is refused, there is one item: Other is the
-// task's position, starting at 1, and ID is the conflicting task, if any. ResolveAgain means that a parent is neither live nor included in
-// the command.
+// On success, Items[i] = {ID, State}, and the first task's ID is also the workflow's. If a task is
+// refused, there is one item: Other is the task's position, starting at 1, and ID is the
+// conflicting task, if any. ResolveAgain means that a parent is neither live nor included in the
+// command.
 type EnqueueGraph struct {
 	Name  string
 	Tasks []NewTask
 }
 
-// CancelWorkflow has the following Ticks cancel a workflow's unfinished tasks: Items[0] = {ID, Other: their number}. Dead letters are kept.
+// CancelWorkflow has the following Ticks cancel a workflow's unfinished tasks: Items[0] = {ID,
+// Other: their number}. Dead letters are kept.
 type CancelWorkflow struct{ ID ID }
 
 func (c *EnqueueGraph) encode(b []byte) []byte {
@@ -152,7 +155,8 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	return refusal
 }
 
-// checkMemberKey checks that a task of a graph can take its unique key. It also returns the task that would be replaced, or nil.
+// checkMemberKey checks that a task of a graph can take its unique key. It also returns the task
+// that would be replaced, or nil.
 func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (Item, *record) {
 	if t.UniqueKey == "" {
 		return Item{}, nil
@@ -182,8 +186,9 @@ func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (It
 	return Item{}, r
 }
 
-// admits counts t against the quota of q, and reports whether t fits once the graph's preceding tasks are added and the task that t
-// replaces is removed. q is nil if the queue does not exist yet.
+// admits counts t against the quota of q, and reports whether t fits once the graph's preceding
+// tasks are added and the task that t replaces is removed. q is nil if the queue does not exist
+// yet.
 func (g *graphCheck) admits(q *queue, t *NewTask, replaced *record) bool {
 	l := g.added[t.Queue]
 	if replaced != nil { // any underflow cancels out when the queue's usage is added

@@ -1,7 +1,7 @@
 package task
 
-// history is the in-memory accounting of a queue's finished tasks: their number, size and age, in blocks. The tasks themselves are on disk.
-// Tasks below the watermark are no longer readable.
+// history is the in-memory accounting of a queue's finished tasks: their number, size and age, in
+// blocks. The tasks themselves are on disk. Tasks below the watermark are no longer readable.
 type history struct {
 	first   uint64 // the watermark: the oldest sequence that is kept
 	next    uint64 // the sequence of the next task that finishes
@@ -25,13 +25,16 @@ type historyBlock struct {
 }
 
 const (
-	// maxBlockTasks and maxBlockBytes limit a block, and thus how far the history can exceed its retention by count and size.
+	// maxBlockTasks and maxBlockBytes limit a block, and thus how far the history can exceed its
+	// retention by count and size.
 	maxBlockTasks = 4096
 	maxBlockBytes = 1 << 20
-	// blockParts limits a block to about 1/blockParts of the retention age or count, because history is dropped one block at a time.
+	// blockParts limits a block to about 1/blockParts of the retention age or count, because history
+	// is dropped one block at a time.
 	blockParts = 16
-	// heldBlockParts limits the number of small blocks while an unfinished batch keeps a history from being trimmed. Beyond this number,
-	// new blocks are made larger. A short retention makes tiny blocks, which would otherwise accumulate in the queue's record.
+	// heldBlockParts limits the number of small blocks while an unfinished batch keeps a history from
+	// being trimmed. Beyond this number, new blocks are made larger. A short retention makes tiny
+	// blocks, which would otherwise accumulate in the queue's record.
 	heldBlockParts = 256
 )
 
@@ -153,8 +156,8 @@ func (m *Machine) armRetention(q *queue) {
 	m.alarms.push(alarm{at: q.history.armed, kind: alarmRetention, id: uint64(q.number)})
 }
 
-// rearmRetention invalidates a queue's retention alarm if, after a change of retention, the alarm may fire too late. The next call of
-// retain sets a new alarm.
+// rearmRetention invalidates a queue's retention alarm if, after a change of retention, the alarm
+// may fire too late. The next call of retain sets a new alarm.
 func (m *Machine) rearmRetention(q *queue) {
 	if h := &q.history; m.level < levelStableRetentionAlarm || len(h.blocks) == 0 || q.retentionDeadline() < h.armed {
 		h.armed = 0
@@ -163,9 +166,10 @@ func (m *Machine) rearmRetention(q *queue) {
 
 // retentionAlarm drops expired history.
 //
-// Members can have different alarms: a restarted member has its alarm exactly at the oldest block's deadline, and another member may have
-// an earlier one. An alarm that precedes that deadline is therefore set again, even if both times have passed. This rule makes all members
-// trim at the same point relative to the end of a Tick's budget.
+// Members can have different alarms: a restarted member has its alarm exactly at the oldest block's
+// deadline, and another member may have an earlier one. An alarm that precedes that deadline is
+// therefore set again, even if both times have passed. This rule makes all members trim at the same
+// point relative to the end of a Tick's budget.
 func (m *Machine) retentionAlarm(q *queue, firedAt Time) {
 	h := &q.history
 	if m.level >= levelStableRetentionAlarm {
@@ -195,8 +199,8 @@ type recentRef struct {
 	seq   uint64
 }
 
-// recentIndex tracks the history changes that are not yet on disk: newly finished tasks and deletions. It keeps the changes since the last
-// Freeze apart from those in the frozen checkpoint.
+// recentIndex tracks the history changes that are not yet on disk: newly finished tasks and
+// deletions. It keeps the changes since the last Freeze apart from those in the frozen checkpoint.
 type recentIndex struct {
 	current, frozen       map[ID]recentRef
 	erased, erasingFrozen map[ID]struct{}
@@ -235,7 +239,8 @@ func (x *recentIndex) committed() {
 	clear(x.erasingFrozen)
 }
 
-// Erased reports whether a finished task was deleted by an entry that the state file does not include yet.
+// Erased reports whether a finished task was deleted by an entry that the state file does not
+// include yet.
 func (m *Machine) Erased(id ID) bool {
 	_, now := m.recent.erased[id]
 	_, frozen := m.recent.erasingFrozen[id]
@@ -248,8 +253,9 @@ type sequenceRange struct{ first, next uint64 }
 // maxErased is how many ranges of deleted tasks a queue remembers.
 const maxErased = 1024
 
-// erase records the deletion of a finished task, and returns false for a duplicate. Remembering only recent deletions is enough: a proposer
-// looks the task up first, so a duplicate arises only from a deletion that is applied between that lookup and the proposer's command.
+// erase records the deletion of a finished task, and returns false for a duplicate. Remembering
+// only recent deletions is enough: a proposer looks the task up first, so a duplicate arises only
+// from a deletion that is applied between that lookup and the proposer's command.
 func (h *history) erase(sequence uint64) bool {
 	for _, e := range h.erased {
 		if e.first <= sequence && sequence < e.next {
@@ -297,13 +303,15 @@ type Headline struct {
 	Kind     string
 }
 
-// EncodedTask is a finished task in its stored form, for filtering by a search. The payload's checksum is not verified.
+// EncodedTask is a finished task in its stored form, for filtering by a search. The payload's
+// checksum is not verified.
 type EncodedTask struct {
 	Headline
 	Record, Payload []byte
 }
 
-// ReadHeadline decodes only the start of a history record, which is enough for a search to reject most records.
+// ReadHeadline decodes only the start of a history record, which is enough for a search to reject
+// most records.
 func ReadHeadline(b []byte) (h Headline, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {

@@ -20,8 +20,9 @@ const (
 	// maxJournalBytes bounds the encoded journal, so that the cold fields fit in one arena item.
 	maxJournalBytes = 1792 << 10
 
-	// A value is stored inline if it has at most maxInlineValue bytes and the journal has fewer than maxInlineJournal bytes. The entries of
-	// a larger journal therefore keep their size when they finish, and are updated without moving the other entries.
+	// A value is stored inline if it has at most maxInlineValue bytes and the journal has fewer than
+	// maxInlineJournal bytes. The entries of a larger journal therefore keep their size when they
+	// finish, and are updated without moving the other entries.
 	maxInlineValue   = 256
 	maxInlineJournal = 64 << 10
 )
@@ -57,8 +58,9 @@ const (
 	entryStateCount
 )
 
-// journal is an encoded journal: a header, then the entries by ascending number. It is the last of a task's cold fields, and aliases
-// the arena until the task changes. Fields have fixed widths, so that they can be updated in place.
+// journal is an encoded journal: a header, then the entries by ascending number. It is the last of
+// a task's cold fields, and aliases the arena until the task changes. Fields have fixed widths, so
+// that they can be updated in place.
 type journal []byte
 
 // Offsets in the header of a journal.
@@ -109,7 +111,8 @@ func (j journal) at(offset int) entry {
 	return e[:e.size()]
 }
 
-// named returns the offset and the entry with the given kind and name. The entry is nil if there is none.
+// named returns the offset and the entry with the given kind and name. The entry is nil if there is
+// none.
 func (j journal) named(kind EntryKind, name string) (int, entry) {
 	for offset, e := range j.all() {
 		if e.kind() == kind && string(e.name()) == name {
@@ -137,7 +140,8 @@ func (j journal) valid() bool {
 	return count == j.get(journalCount) && last <= j.get(journalLast) && values == int(j.get(journalValueBytes))
 }
 
-// entry is one encoded journal entry: fixed fields, the name, an optional extension, and the value if it is inline.
+// entry is one encoded journal entry: fixed fields, the name, an optional extension, and the value
+// if it is inline.
 type entry []byte
 
 // Offsets in an entry.
@@ -164,11 +168,12 @@ const (
 	entryExternal
 	// entryOmitted: the value did not fit in the journal.
 	entryOmitted
-	// entryReopened: a retry wants this failed step to run again. For a child, see Machine.undoChildFailure.
+	// entryReopened: a retry wants this failed step to run again. For a child, see
+	// Machine.undoChildFailure.
 	entryReopened
-	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal or message, the candidates of a race,
-	// plainSleep, a checkpoint's save number, or the beginning of a step's error text, which the history keeps even if the error's detail
-	// is large.
+	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal
+	// or message, the candidates of a race, plainSleep, a checkpoint's save number, or the beginning
+	// of a step's error text, which the history keeps even if the error's detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark.
@@ -201,9 +206,10 @@ func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entrySu
 func (e entry) nameEnd() int       { return entryHeader + int(e[entryNameLen]) + 1 }
 func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
 
-// position returns the entry's place in the order in which the handler reached the entries. Positions and entry numbers come from the same
-// counter, and are equal unless the entry replaces an earlier one or is a signal that arrived early. The position of such a signal is 0
-// until the handler reaches it.
+// position returns the entry's place in the order in which the handler reached the entries.
+// Positions and entry numbers come from the same counter, and are equal unless the entry replaces
+// an earlier one or is a signal that arrived early. The position of such a signal is 0 until the
+// handler reaches it.
 func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryReached:]) }
 func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReached:], p) }
 
@@ -264,7 +270,8 @@ func extensionSize(n int) int {
 	return extensionHeader + n
 }
 
-// validExtension reports whether the extension of an entry from the disk is complete. e may include later entries.
+// validExtension reports whether the extension of an entry from the disk is complete. e may include
+// later entries.
 func (e entry) validExtension() bool {
 	if !e.has(entryExtended) {
 		return e.kind() != EntryRace && e.kind() != EntryMessage
@@ -299,8 +306,8 @@ func (e entry) storedBytes() int {
 	return e.valueLen()
 }
 
-// deadline returns when a sleep ends, a wait times out, or a child that has not been imported counts as lost. It returns 0 if there is no
-// deadline.
+// deadline returns when a sleep ends, a wait times out, or a child that has not been imported
+// counts as lost. It returns 0 if there is no deadline.
 func (e entry) deadline() Time {
 	switch {
 	case e.kind() == EntrySleep || e.kind() == EntrySignal:
@@ -327,8 +334,8 @@ func (e entry) holds(value []byte) bool {
 	return e.valueLen() == len(value) && e.valueSum() == crc32.Checksum(value, castagnoli)
 }
 
-// with returns a copy of e that has the given state, end time and value, and is neither awaited nor marked. storage is entryExternal,
-// entryOmitted, or 0 for an inline value.
+// with returns a copy of e that has the given state, end time and value, and is neither awaited nor
+// marked. storage is entryExternal, entryOmitted, or 0 for an inline value.
 func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
 	out := append(entry(nil), e[:e.valueStart()]...)
 	out[entryState] = byte(state)
@@ -355,8 +362,8 @@ func (e entry) valid() bool {
 		(storage == entryOmitted || e.valueLen() <= MaxEntryValue && (storage == 0 || storage == entryExternal && e.valueLen() > 0))
 }
 
-// The following functions change a task's journal, and the caller must have called touch for the task. Each may move the journal in the
-// arena.
+// The following functions change a task's journal, and the caller must have called touch for the
+// task. Each may move the journal in the arena.
 
 // journalOf returns a task's journal, or nil.
 func (m *Machine) journalOf(r *record) journal {
@@ -377,8 +384,8 @@ func (m *Machine) openJournal(r *record) journal {
 	return m.journalOf(r)
 }
 
-// splice replaces n bytes at an offset of j, the task's journal, by the bytes in with, and returns the new journal. Most changes fit in the
-// existing arena item.
+// splice replaces n bytes at an offset of j, the task's journal, by the bytes in with, and returns
+// the new journal. Most changes fit in the existing arena item.
 func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journal {
 	old := m.coldBytes(r)
 	at := len(old) - len(j) + offset
@@ -415,7 +422,8 @@ func (m *Machine) appendEntry(r *record, kind EntryKind, name string, started Ti
 	return m.splice(r, j, len(j), 0, e), len(j)
 }
 
-// setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is omitted, except a race's.
+// setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is
+// omitted, except a race's.
 func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, ended Time, value []byte) journal {
 	old := j.at(offset)
 	m.dropValue(r, j, old)
@@ -433,7 +441,8 @@ func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, e
 	return m.splice(r, j, offset, len(old), e)
 }
 
-// dropValue releases the value of an entry that is about to be replaced or removed, and updates the journal's size.
+// dropValue releases the value of an entry that is about to be replaced or removed, and updates the
+// journal's size.
 func (m *Machine) dropValue(r *record, j journal, e entry) {
 	j.add(journalValueBytes, -e.storedBytes())
 	if e.has(entryExternal) {

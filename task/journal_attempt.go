@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// A step with its own retries writes each failed attempt but the last with JournalWrite.Attempt. Such a failure is recorded and counted
-// like that of a task, but leaves the task's attempts alone. The last error goes to the handler, and counts only if it fails the task.
+// A step with its own retries writes each failed attempt but the last with JournalWrite.Attempt.
+// Such a failure is recorded and counted like that of a task, but leaves the task's attempts alone.
+// The last error goes to the handler, and counts only if it fails the task.
 
 // MaxStepAttempt is the highest number of a step's attempt.
 const MaxStepAttempt = 1<<(64-refAttemptShift) - 1
@@ -28,16 +29,18 @@ func (e entry) attempt() uint32 {
 	return uint32(e.ref() >> refAttemptShift)
 }
 
-// Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is at the start of the error.
+// Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is at the start
+// of the error.
 const attemptStart, attemptEnd = "attempt ", " failed: "
 
-// AttemptPrefix returns the start of an error from which workers before 0.6.0 read the number of a step's attempt.
+// AttemptPrefix returns the start of an error from which workers before 0.6.0 read the number of a
+// step's attempt.
 func AttemptPrefix(attempt uint32) string {
 	return attemptStart + strconv.FormatUint(uint64(attempt), 10) + attemptEnd
 }
 
-// CutAttemptPrefix returns the attempt number in the prefix of text, and the rest of text. If there is no valid prefix, or nothing
-// follows it, it returns 0 and the whole text.
+// CutAttemptPrefix returns the attempt number in the prefix of text, and the rest of text. If there
+// is no valid prefix, or nothing follows it, it returns 0 and the whole text.
 func CutAttemptPrefix(text string) (attempt uint32, rest string) {
 	number, _, _ := strings.Cut(strings.TrimPrefix(text, attemptStart), attemptEnd)
 	n, _ := strconv.ParseUint(number, 10, 32)
@@ -86,8 +89,9 @@ func lastRetried(retries []stepRetry) retriedStep {
 	return retriedStep{}
 }
 
-// FailingStep returns the last failed attempt of a step that is still being retried. StepAttempt is the number of its failures. If Errors
-// no longer has that attempt, the result has no message and no worker. It returns false for a finished task and for a dead letter.
+// FailingStep returns the last failed attempt of a step that is still being retried. StepAttempt is
+// the number of its failures. If Errors no longer has that attempt, the result has no message and
+// no worker. It returns false for a finished task and for a dead letter.
 func (t *Task) FailingStep() (AttemptError, bool) {
 	step := t.retried
 	if step.attempt == 0 || t.State.Finished() || t.State == DeadLetter {
@@ -111,7 +115,8 @@ func (t *ImportedTask) errorLevel() uint32 {
 	return BaseLevel
 }
 
-// LimitTo is NewTask.LimitTo, and also removes the errors of steps below LevelStepAttempts, and Started below levelCarriedKeys.
+// LimitTo is NewTask.LimitTo, and also removes the errors of steps below LevelStepAttempts, and
+// Started below levelCarriedKeys.
 func (t *ImportedTask) LimitTo(level uint32) {
 	t.Started = t.Started && level >= levelCarriedKeys
 	t.NewTask.LimitTo(level)

@@ -8,13 +8,15 @@ import (
 	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
-// A step that waits for its retry has two entries: its failure, and a sleep named "NAME (retry)", which is its backoff. The write that
-// records the step's result or its final failure removes both. A sleep with such a name is a backoff unless its worker said otherwise.
+// A step that waits for its retry has two entries: its failure, and a sleep named "NAME (retry)",
+// which is its backoff. The write that records the step's result or its final failure removes both.
+// A sleep with such a name is a backoff unless its worker said otherwise.
 
 // plainSleep is the extension of a sleep that is named like a backoff, but is not one.
 const plainSleep = "p"
 
-// NamesBackoff reports whether an entry with this kind and name is a step's backoff, unless it is marked as a plain sleep.
+// NamesBackoff reports whether an entry with this kind and name is a step's backoff, unless it is
+// marked as a plain sleep.
 func NamesBackoff(kind EntryKind, name string) bool {
 	return kind == EntrySleep && strings.HasSuffix(name, protocol.RetrySuffix)
 }
@@ -62,7 +64,8 @@ func (j journal) retrying() map[string]bool {
 // stepRetry is a failed step that will run again once its backoff has ended.
 type stepRetry struct{ step, backoff entry }
 
-// retries returns the steps that are being retried, in the order in which they failed. The entries alias the journal.
+// retries returns the steps that are being retried, in the order in which they failed. The entries
+// alias the journal.
 func (j journal) retries() (retries []stepRetry) {
 	backoffs := map[string]entry{}
 	for _, e := range j.all() {
@@ -81,8 +84,8 @@ func (j journal) retries() (retries []stepRetry) {
 	return retries
 }
 
-// activeRetries returns the retries of the steps that the handler has not missed. A missed step keeps its entries, because a later deploy
-// may reach it again, but nothing is retrying it.
+// activeRetries returns the retries of the steps that the handler has not missed. A missed step
+// keeps its entries, because a later deploy may reach it again, but nothing is retrying it.
 func (c *cold) activeRetries() []stepRetry {
 	retries := c.journal.retries()
 	if len(retries) == 0 {
@@ -129,8 +132,8 @@ func (c *Retry) apply(m *Machine) Result {
 	})
 }
 
-// retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps and waits continue: the handler suspends
-// on them again after it has run the steps.
+// retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps
+// and waits continue: the handler suspends on them again after it has run the steps.
 func (m *Machine) retryNow(s slot, r *record) Code {
 	waitsForParents := r.state == Blocked && !m.isSuspended(r)
 	if r.state == Running || waitsForParents || !m.retriesStep(r) {

@@ -5,13 +5,15 @@ import (
 	"slices"
 )
 
-// A graceful cancellation is delivered once, as interrupted entries in the journal. The handler then has until the deadline to compensate.
+// A graceful cancellation is delivered once, as interrupted entries in the journal. The handler
+// then has until the deadline to compensate.
 
 // Cancellation is the state of a graceful cancellation.
 type Cancellation struct {
 	Reason Reason // the reason with which the task will end; NoReason if there is no cancellation
 	At     Time   // the deadline; 0 if it passed while the task was a dead letter
-	// Delivered is 0 until the cancellation is delivered, and then the lowest number of the entries that follow the delivery.
+	// Delivered is 0 until the cancellation is delivered, and then the lowest number of the entries
+	// that follow the delivery.
 	Delivered uint32
 }
 
@@ -63,7 +65,8 @@ func (c *Cancel) apply(m *Machine) Result {
 	})
 }
 
-// requestCancellation records a graceful cancellation. A second request can only bring the deadline forward.
+// requestCancellation records a graceful cancellation. A second request can only bring the deadline
+// forward.
 func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
 	st := m.stepStateOf(r)
 	x := m.tasks.extra(r)
@@ -82,7 +85,8 @@ func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
 	m.dropGiveUp(s, r)
 }
 
-// mayHaveUnrecordedStep reports whether a graceful cancellation assumes that the task has started a step, although its journal is empty.
+// mayHaveUnrecordedStep reports whether a graceful cancellation assumes that the task has started a
+// step, although its journal is empty.
 func (m *Machine) mayHaveUnrecordedStep(r *record) bool {
 	if m.level >= LevelKnownSteps {
 		return m.stepStateOf(r).usedSteps
@@ -110,16 +114,16 @@ func (m *Machine) armCancellation(id ID, c Cancellation) {
 	}
 }
 
-// offerCancellation lets a task act on its graceful cancellation as soon as possible. A task that has no graceful cancellation, or is a
-// dead letter, is cancelled at once.
+// offerCancellation lets a task act on its graceful cancellation as soon as possible. A task that
+// has no graceful cancellation, or is a dead letter, is cancelled at once.
 func (m *Machine) offerCancellation(s slot, r *record) {
 	if !m.windDown(s, r) {
 		_ = m.cancel(s, r) // cannot fail for a live task
 	}
 }
 
-// windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns false if the task is not being cancelled
-// gracefully.
+// windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns
+// false if the task is not being cancelled gracefully.
 func (m *Machine) windDown(s slot, r *record) bool {
 	st := m.stepStateOf(r)
 	switch {
@@ -149,10 +153,12 @@ func (m *Machine) setShielded(r *record, shielded bool) {
 	}
 }
 
-// mayBeCompensating reports whether the handler's next steps may be its reaction to a failure. Interrupting such a step would skip the
-// compensation. The reaction counts as over once the handler has saved a checkpoint, or has begun and completed a sleep or a wait for a
-// signal. The function ignores failures that were written with JournalWrite.Run, and the entries in the sorted list ignored. If run is set,
-// the next step has Run, and failed children and timeouts are ignored too.
+// mayBeCompensating reports whether the handler's next steps may be its reaction to a failure.
+// Interrupting such a step would skip the compensation. The reaction counts as over once the
+// handler has saved a checkpoint, or has begun and completed a sleep or a wait for a signal. The
+// function ignores failures that were written with JournalWrite.Run, and the entries in the sorted
+// list ignored. If run is set, the next step has Run, and failed children and timeouts are ignored
+// too.
 func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 	var reached uint32
 	var started Time
@@ -182,8 +188,9 @@ func (m *Machine) interruptsStep(r *record, c *change) bool {
 	return c.Stopped && cancel.Reason != NoReason || cancel.requested() && !m.journalOf(r).mayBeCompensating(c.forget, c.Run)
 }
 
-// interruptible returns the numbers of the given pending entries that a cancellation may interrupt. While the handler may be compensating,
-// it omits the retry sleeps of the steps that must not be interrupted.
+// interruptible returns the numbers of the given pending entries that a cancellation may interrupt.
+// While the handler may be compensating, it omits the retry sleeps of the steps that must not be
+// interrupted.
 func (j journal) interruptible(numbers []uint32) []uint32 {
 	if !j.mayBeCompensating(nil, false) {
 		return numbers
@@ -194,13 +201,14 @@ func (j journal) interruptible(numbers []uint32) []uint32 {
 	return slices.DeleteFunc(numbers, func(n uint32) bool { return contains(sleeps, n) })
 }
 
-// Interrupted returns the entries of a task from DecodeFinished to which its cancellation was delivered, without their values.
+// Interrupted returns the entries of a task from DecodeFinished to which its cancellation was
+// delivered, without their values.
 func (t *Task) Interrupted() []JournalEntry {
 	return t.journal.views(t.journal.numbers(func(e entry) bool { return e.mark() == markInterrupted }))
 }
 
-// interrupt delivers a requested cancellation to pending entries that are not awaited. If an entry is a step's retry sleep, it removes the
-// sleep and interrupts the step.
+// interrupt delivers a requested cancellation to pending entries that are not awaited. If an entry
+// is a step's retry sleep, it removes the sleep and interrupts the step.
 func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
 	slices.Sort(numbers)
 	j, deadline := m.journalOf(r), m.stepStateOf(r).cancel.At
@@ -217,8 +225,8 @@ func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
 	m.noteDelivery(r)
 }
 
-// retriedSteps finds the failed steps that selects accepts and whose retry sleeps are in the list sorted. It returns the sorted numbers of
-// these steps and of their sleeps.
+// retriedSteps finds the failed steps that selects accepts and whose retry sleeps are in the list
+// sorted. It returns the sorted numbers of these steps and of their sleeps.
 func (j journal) retriedSteps(sorted []uint32, selects func(entry) bool) (steps, sleeps []uint32) {
 	waits := map[string]uint32{}
 	for _, e := range j.all() {
@@ -242,7 +250,8 @@ func (m *Machine) noteDelivery(r *record) {
 	}
 }
 
-// abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0 gives it no time.
+// abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0
+// gives it no time.
 func (m *Machine) abandonGracefully(parent *record, e entry, deadline Time) {
 	if child := m.liveChild(parent, e); child != nil && deadline != 0 && e.state() == EntryPending {
 		m.requestCancellation(m.index.get(child.id), child, ReasonParentCancelled, deadline)
@@ -250,8 +259,8 @@ func (m *Machine) abandonGracefully(parent *record, e entry, deadline Time) {
 	m.abandon(parent, e)
 }
 
-// endCompensated ends a task whose handler has completed after its cancellation was delivered. Children that are part of the
-// compensation continue.
+// endCompensated ends a task whose handler has completed after its cancellation was delivered.
+// Children that are part of the compensation continue.
 func (m *Machine) endCompensated(s slot, r *record, c Cancellation) {
 	for _, e := range m.journalOf(r).all() {
 		if e.number() < c.Delivered {
@@ -265,13 +274,15 @@ func (m *Machine) endCompensated(s slot, r *record, c Cancellation) {
 	m.retire(s, r, Cancelled, c.Reason, nil)
 }
 
-// CompensationUnfinished reports whether a task from DecodeFinished ended after its graceful cancellation was delivered, but before its
-// handler completed. The journal does not show how far the compensation got, because a running step may have had its effect.
+// CompensationUnfinished reports whether a task from DecodeFinished ended after its graceful
+// cancellation was delivered, but before its handler completed. The journal does not show how far
+// the compensation got, because a running step may have had its effect.
 func (t *Task) CompensationUnfinished() bool {
 	return t.State == Cancelled && t.Cancellation.Delivered != 0 && !decodeStepState(t.steps).compensated
 }
 
-// nothingToCompensate returns the reason of a requested cancellation if the task has recorded no work, and otherwise NoReason.
+// nothingToCompensate returns the reason of a requested cancellation if the task has recorded no
+// work, and otherwise NoReason.
 func (m *Machine) nothingToCompensate(r *record) Reason {
 	if c := m.stepStateOf(r).cancel; c.requested() && m.journalOf(r).time(journalWrittenAt) == 0 {
 		return c.Reason
@@ -279,9 +290,10 @@ func (m *Machine) nothingToCompensate(r *record) Reason {
 	return NoReason
 }
 
-// cancelIfUncompensated is called when an attempt fails or snoozes. It cancels a task that has a requested cancellation and no recorded
-// work, and reports whether it did. If the attempt began before the request, it may have had an effect that the handler can compensate,
-// so the task runs again unless the failure is final.
+// cancelIfUncompensated is called when an attempt fails or snoozes. It cancels a task that has a
+// requested cancellation and no recorded work, and reports whether it did. If the attempt began
+// before the request, it may have had an effect that the handler can compensate, so the task runs
+// again unless the failure is final.
 func (m *Machine) cancelIfUncompensated(s slot, r *record, final bool) bool {
 	why := m.nothingToCompensate(r)
 	if why == NoReason || !final && m.stepStateOf(r).unaware == m.tasks.extra(r).token {
@@ -291,7 +303,8 @@ func (m *Machine) cancelIfUncompensated(s slot, r *record, final bool) bool {
 	return true
 }
 
-// delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a requested cancellation.
+// delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a
+// requested cancellation.
 func (m *Machine) delayWithinGrace(r *record, d Duration) Duration {
 	if c := m.stepStateOf(r).cancel; c.requested() && c.At != 0 {
 		return min(d, max((c.At-m.now)/4, 1))
@@ -307,7 +320,8 @@ func (m *Machine) dropPassedDeadline(r *record) {
 	}
 }
 
-// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead letter stays for an operator.
+// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead
+// letter stays for an operator.
 func (m *Machine) cancelAlarm(id ID, firedAt Time) bool {
 	s := m.index.get(id)
 	if s == 0 {

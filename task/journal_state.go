@@ -7,56 +7,69 @@ import (
 	"strings"
 )
 
-// stepState is what a task remembers about its steps besides the journal. It holds what must outlive the entries that caused it, because
-// checkpoints and repairs remove entries. It is a cold field that is decoded only when it is needed. Its strings and slices alias the
-// encoding, so they are valid only until the task changes.
+// stepState is what a task remembers about its steps besides the journal. It holds what must
+// outlive the entries that caused it, because checkpoints and repairs remove entries. It is a cold
+// field that is decoded only when it is needed. Its strings and slices alias the encoding, so they
+// are valid only until the task changes.
 //
-// Invariant: the zero value is not stored, and the fields that a later feature level added are encoded only if one of them, or a later one,
-// is set. A state therefore has one encoding, which is the same in every version that can represent it, and so is the state hash.
+// Invariant: the zero value is not stored, and the fields that a later feature level added are
+// encoded only if one of them, or a later one, is set. A state therefore has one encoding, which is
+// the same in every version that can represent it, and so is the state hash.
 type stepState struct {
-	// keyPrefix starts the idempotency keys of the task's steps. If it is empty, the task's ID does. A rerun has the original's prefix, so
-	// that a service recognizes a repeated step.
+	// keyPrefix starts the idempotency keys of the task's steps. If it is empty, the task's ID does.
+	// A rerun has the original's prefix, so that a service recognizes a repeated step.
 	keyPrefix string
-	// iterations tells the passes of a loop apart, whose steps have the same names but need different keys.
+	// iterations tells the passes of a loop apart, whose steps have the same names but need different
+	// keys.
 	iterations iterationTable
-	// replaced has the key prefixes of the children that a repair removed, for the children that take their places.
+	// replaced has the key prefixes of the children that a repair removed, for the children that take
+	// their places.
 	replaced replacedChildren
-	// digests identifies recent messages, so that a duplicate is recognized after the first one's entry has been forgotten.
+	// digests identifies recent messages, so that a duplicate is recognized after the first one's
+	// entry has been forgotten.
 	digests digestList
-	// cancel is the graceful cancellation, if any. Invariant: while cancel.At is set and the task is not a dead letter, it has an alarm.
+	// cancel is the graceful cancellation, if any. Invariant: while cancel.At is set and the task is
+	// not a dead letter, it has an alarm.
 	cancel Cancellation
-	// baseline is the number of attempts before the last progress, which do not count towards the limit. For example, a task that allows 3
-	// attempts and records a step in attempt 3 has the baseline 2, and may run until attempt 5.
+	// baseline is the number of attempts before the last progress, which do not count towards the
+	// limit. For example, a task that allows 3 attempts and records a step in attempt 3 has the
+	// baseline 2, and may run until attempt 5.
 	baseline uint16
-	// undone means that a child failure that the current lease saw has been undone; see Machine.undoChildFailure. Invariant: it is set only
-	// while the task is running.
+	// undone means that a child failure that the current lease saw has been undone; see
+	// Machine.undoChildFailure. Invariant: it is set only while the task is running.
 	undone bool
-	// repeats means that a checkpoint has forgotten entries without changing its value. New entries may repeat the forgotten ones, so they
-	// are not progress until a checkpoint changes.
+	// repeats means that a checkpoint has forgotten entries without changing its value. New entries
+	// may repeat the forgotten ones, so they are not progress until a checkpoint changes.
 	repeats bool
-	// shielded means that a graceful cancellation does not interrupt the last suspension. It has no meaning unless the task is suspended.
+	// shielded means that a graceful cancellation does not interrupt the last suspension. It has no
+	// meaning unless the task is suspended.
 	shielded bool
-	// compensated means that the handler has completed after the cancellation was delivered. Only a finished task has it.
+	// compensated means that the handler has completed after the cancellation was delivered. Only a
+	// finished task has it.
 	compensated bool
-	// If the current run was started for messages, held is their number and heldUpTo is their highest origin. They show whether the run
-	// has received any of them; see Machine.keepForMessages.
+	// If the current run was started for messages, held is their number and heldUpTo is their highest
+	// origin. They show whether the run has received any of them; see Machine.keepForMessages.
 	held, heldUpTo uint32
 
 	// These fields require LevelRun.
 
-	// unaware is the token of the lease during which the cancellation was requested. That attempt may have had an unrecorded effect.
+	// unaware is the token of the lease during which the cancellation was requested. That attempt may
+	// have had an unrecorded effect.
 	unaware uint64
-	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead letter has it.
+	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead
+	// letter has it.
 	keptKey []byte
 
-	// usedSteps means that an attempt has reported a step that the journal does not show. It requires LevelKnownSteps.
+	// usedSteps means that an attempt has reported a step that the journal does not show. It requires
+	// LevelKnownSteps.
 	usedSteps bool
 
-	// missed has the entries that the handler had not reached when it last suspended or completed. It requires LevelStepRepairs.
+	// missed has the entries that the handler had not reached when it last suspended or completed. It
+	// requires LevelStepRepairs.
 	missed nameList
 
-	// onlyRepeatedSaves means that the last lease that changed the journal did so only with repeated saves; see change.repeatsSave. It
-	// requires levelRepeatedSaves.
+	// onlyRepeatedSaves means that the last lease that changed the journal did so only with repeated
+	// saves; see change.repeatsSave. It requires levelRepeatedSaves.
 	onlyRepeatedSaves bool
 }
 
@@ -158,7 +171,8 @@ func (m *Machine) stepStateOf(r *record) stepState {
 	return c.stepState()
 }
 
-// setStepState stores st. The caller must have called touch. The journal moves in the arena, but its offsets stay valid.
+// setStepState stores st. The caller must have called touch. The journal moves in the arena, but
+// its offsets stay valid.
 func (m *Machine) setStepState(r *record, st *stepState) {
 	c := m.coldOf(r)
 	encoded := st.append(nil)
@@ -173,8 +187,9 @@ func (m *Machine) setStepState(r *record, st *stepState) {
 	m.setCold(r, c)
 }
 
-// noteProgress restarts the count of failures that max_attempts and the backoff use. The visible attempt number keeps increasing. kind is
-// that of the entry that has succeeded. While stepState.repeats is set, only a signal counts as progress. Otherwise a loop that repeats the
+// noteProgress restarts the count of failures that max_attempts and the backoff use. The visible
+// attempt number keeps increasing. kind is that of the entry that has succeeded. While
+// stepState.repeats is set, only a signal counts as progress. Otherwise a loop that repeats the
 // same entries could fail forever.
 func (m *Machine) noteProgress(s slot, r *record, kind EntryKind) {
 	x := m.tasks.extra(r)
@@ -209,7 +224,8 @@ func (m *Machine) setBaseline(r *record, attempts uint16) {
 	}
 }
 
-// lastAttempt returns the number of the attempt whose failure would exhaust the limit, unless there is further progress.
+// lastAttempt returns the number of the attempt whose failure would exhaust the limit, unless there
+// is further progress.
 func lastAttempt(maxAttempts, baseline uint16) uint16 {
 	return uint16(min(uint32(maxAttempts)+uint32(baseline), math.MaxUint16))
 }
@@ -217,7 +233,8 @@ func lastAttempt(maxAttempts, baseline uint16) uint16 {
 // LastAttempt returns MaxAttempts plus the attempts that preceded the task's last progress.
 func (t *Task) LastAttempt() uint16 { return lastAttempt(t.MaxAttempts, t.AttemptBaseline) }
 
-// Inheritance is what a rerun or an imported task takes over from the original besides its journal. It requires LevelStepRules.
+// Inheritance is what a rerun or an imported task takes over from the original besides its journal.
+// It requires LevelStepRules.
 type Inheritance struct {
 	KeyPrefix  string
 	Iterations []Iteration // least recently used first

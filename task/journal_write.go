@@ -95,7 +95,8 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	return m.reachAgain(s, r, w), Existing
 }
 
-// findOld looks up the entry with the write's kind and name. An interruption replaces a failed step that was going to run again.
+// findOld looks up the entry with the write's kind and name. An interruption replaces a failed step
+// that was going to run again.
 func (c *change) findOld(j journal) {
 	_, c.old = j.named(c.Kind, c.Name)
 	if c.old == nil {
@@ -123,7 +124,8 @@ func (c *change) alsoForget(entries ...entry) {
 	slices.Sort(c.forget)
 }
 
-// reachAgain returns the current state of an entry that a write found, and gives an early signal its position.
+// reachAgain returns the current state of an entry that a write found, and gives an early signal
+// its position.
 func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
 	m.expireEntries(s, r)
 	j := m.journalOf(r)
@@ -195,13 +197,14 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	return m.followUp(s, r, c, offset), OK
 }
 
-// repeatsSave reports whether the write is a save that gets no further than the stored one. Its value may still differ, as a status with a
-// timestamp does in every run.
+// repeatsSave reports whether the write is a save that gets no further than the stored one. Its
+// value may still differ, as a status with a timestamp does in every run.
 func (c *change) repeatsSave() bool {
 	return c.old != nil && len(c.Forget) == 0 && c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
 }
 
-// noteChange must precede each change of the journal by the lease holder. repeated means that the change is a repeated save.
+// noteChange must precede each change of the journal by the lease holder. repeated means that the
+// change is a repeated save.
 func (m *Machine) noteChange(r *record, repeated bool) {
 	if m.level < levelRepeatedSaves {
 		return
@@ -234,7 +237,8 @@ func (m *Machine) admitEntry(r *record, c *change) (child Item, code Code) {
 	return child, OK
 }
 
-// followUp applies the consequences of the new entry at an offset, and returns the entry as it is afterwards.
+// followUp applies the consequences of the new entry at an offset, and returns the entry as it is
+// afterwards.
 func (m *Machine) followUp(s slot, r *record, w *change, offset int) entry {
 	switch {
 	case len(w.waits) > 0:
@@ -254,7 +258,8 @@ func (m *Machine) followUp(s slot, r *record, w *change, offset int) entry {
 	return m.journalOf(r).at(offset)
 }
 
-// reach records that the handler has reached e. It sets the position of e to the highest entry number assigned so far.
+// reach records that the handler has reached e. It sets the position of e to the highest entry
+// number assigned so far.
 func (j journal) reach(e entry) {
 	e.setPosition(j.get(journalLast))
 	j.set(journalFurthest, e.position())
@@ -292,7 +297,8 @@ func (w *JournalWrite) extension(j journal) []byte {
 	return nil
 }
 
-// errorStart returns the extension of a step whose error has a detail: as much of the text as would be inline, and at least one byte.
+// errorStart returns the extension of a step whose error has a detail: as much of the text as would
+// be inline, and at least one byte.
 func (j journal) errorStart(text []byte) []byte {
 	if len(j) >= maxInlineJournal {
 		return text[:1]
@@ -305,8 +311,8 @@ func contains(sorted []uint32, number uint32) bool {
 	return found
 }
 
-// usageAfter returns the usage of a journal after a write has removed entries. A message is not removed, even with the entry that holds it
-// if that is also cancelled.
+// usageAfter returns the usage of a journal after a write has removed entries. A message is not
+// removed, even with the entry that holds it if that is also cancelled.
 func (m *Machine) usageAfter(j journal, c *change) journalUsage {
 	usage := j.usage()
 	if len(c.forget) == 0 {
@@ -377,7 +383,8 @@ func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child It
 	return j, offset
 }
 
-// prepare confirms, cancels and removes entries for an admitted write. Unknown numbers are ignored, because the write may be a retry.
+// prepare confirms, cancels and removes entries for an admitted write. Unknown numbers are ignored,
+// because the write may be a retry.
 func (m *Machine) prepare(s slot, r *record, c *change) {
 	m.touch(s, r)
 	for _, e := range c.confirm {
@@ -410,7 +417,8 @@ func (m *Machine) prepare(s slot, r *record, c *change) {
 	}
 }
 
-// cancelEntries cancels the entries that a write lists, and returns the messages that they had received.
+// cancelEntries cancels the entries that a write lists, and returns the messages that they had
+// received.
 func (m *Machine) cancelEntries(s slot, r *record, c *change) returns {
 	if len(c.Cancel) == 0 {
 		return returns{}
@@ -458,7 +466,8 @@ func (m *Machine) written(r *record, e entry, w *JournalWrite) JournalEntry {
 	return out
 }
 
-// madeProgress reports whether a running task has changed its journal during this attempt, other than with repeated saves.
+// madeProgress reports whether a running task has changed its journal during this attempt, other
+// than with repeated saves.
 func (m *Machine) madeProgress(r *record) bool {
 	j, started := m.journalOf(r), m.tasks.extra(r).started
 	written := j.time(journalWrittenAt)
@@ -466,8 +475,8 @@ func (m *Machine) madeProgress(r *record) bool {
 	return changed && !m.stepStateOf(r).onlyRepeatedSaves
 }
 
-// inProgress reports whether a task is running, is suspended or has recorded work. A newer task with the same unique key neither replaces
-// nor changes such a task.
+// inProgress reports whether a task is running, is suspended or has recorded work. A newer task
+// with the same unique key neither replaces nor changes such a task.
 func (m *Machine) inProgress(r *record) bool {
 	return r.state == Running || m.isSuspended(r) || m.journalOf(r).time(journalWrittenAt) != 0
 }

@@ -2,8 +2,8 @@ package task
 
 import "slices"
 
-// LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
-// its fields.
+// LevelOf returns the lowest feature level at which a command may be proposed. Older versions would
+// reject the command or ignore some of its fields.
 func LevelOf(c Command) uint32 {
 	if c == nil {
 		return BaseLevel

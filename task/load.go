@@ -27,7 +27,8 @@ type orderedSlot struct {
 	session uint64 // session for which a pending task is reserved
 }
 
-// NewLoader returns an empty loader. The loader and its machine return ErrNewerLevel for feature levels above supported.
+// NewLoader returns an empty loader. The loader and its machine return ErrNewerLevel for feature
+// levels above supported.
 func NewLoader(supported uint32) *Loader {
 	l := &Loader{m: NewMachine()}
 	l.m.loading = true
@@ -35,8 +36,8 @@ func NewLoader(supported uint32) *Loader {
 	return l
 }
 
-// Record loads one record. Records must be passed in the order of Kinds, by ascending key within a kind, and before the first task. An
-// error means that the record is invalid or out of order.
+// Record loads one record. Records must be passed in the order of Kinds, by ascending key within a
+// kind, and before the first task. An error means that the record is invalid or out of order.
 func (l *Loader) Record(k Kind, key, value []byte) error {
 	if err := l.record(k, key, value); err != nil {
 		if errors.Is(err, ErrNewerLevel) { // the record is not corrupt
@@ -69,13 +70,15 @@ type LoadedTask struct {
 	err    error
 }
 
-// Decode parses and hashes the record. It does not use the Loader, so it may run concurrently with the loading of other tasks.
+// Decode parses and hashes the record. It does not use the Loader, so it may run concurrently with
+// the loading of other tasks.
 func (t *LoadedTask) Decode() {
 	t.stored, t.err = readTask(t.Record)
 	t.hash = hashOf(uint64(t.ID), t.Record)
 }
 
-// Task loads one live task, on which Decode must have been called. Tasks must be passed by ascending ID. The payload stays on disk.
+// Task loads one live task, on which Decode must have been called. Tasks must be passed by
+// ascending ID. The payload stays on disk.
 func (l *Loader) Task(t *LoadedTask) error {
 	id, err := t.ID, t.err
 	if err == nil {

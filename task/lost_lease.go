@@ -2,14 +2,16 @@ package task
 
 import "strconv"
 
-// A lease is lost if it ends with neither an outcome nor a release, and no worker death is counted for it: its session expires before the
-// start is reported, or its worker stops listing it. The task may have crashed that worker, or may never have started, so it uses no
-// attempt. The count of lost leases bounds such repeats. It restarts when an attempt ends normally or records progress.
+// A lease is lost if it ends with neither an outcome nor a release, and no worker death is counted
+// for it: its session expires before the start is reported, or its worker stops listing it. The
+// task may have crashed that worker, or may never have started, so it uses no attempt. The count of
+// lost leases bounds such repeats. It restarts when an attempt ends normally or records progress.
 
 // isolateAfterLost is the count from which a task is isolated; see isolation.go.
 const isolateAfterLost = 2
 
-// MaxLostLeases returns the count of lost leases at which a task with the given limit on worker deaths is quarantined.
+// MaxLostLeases returns the count of lost leases at which a task with the given limit on worker
+// deaths is quarantined.
 func MaxLostLeases(maxWorkerDeaths uint8) uint16 {
 	return isolateAfterLost + max(uint16(maxWorkerDeaths), 3)
 }

@@ -24,7 +24,8 @@ type operation struct {
 
 func newOperations() operations { return operations{all: map[ID]*operation{}} }
 
-// touchOperation marks an operation for saving and rehashing. It must accompany every change to an operation.
+// touchOperation marks an operation for saving and rehashing. It must accompany every change to an
+// operation.
 func (m *Machine) touchOperation(o *operation) {
 	m.operations.hashes.changed(o)
 	if !o.dirty {
@@ -170,8 +171,9 @@ func (o *operation) fail(e OperationError) {
 	}
 }
 
-// operateOn applies the operation's action to one task. It returns NotLive if the task is no longer in the state in which it matched, and
-// Invalid if the task is newer than the operation or the plan does not cover its state.
+// operateOn applies the operation's action to one task. It returns NotLive if the task is no longer
+// in the state in which it matched, and Invalid if the task is newer than the operation or the plan
+// does not cover its state.
 func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 	if t.ID >= o.ID || !slices.Contains(o.States, t.State) {
 		return Invalid
@@ -199,8 +201,9 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 	return Invalid
 }
 
-// parentFailedAgain reports whether a dead letter requires the success of a parent that has died since the bulk retry began. The operation
-// retries parents first, so such a parent has failed again.
+// parentFailedAgain reports whether a dead letter requires the success of a parent that has died
+// since the bulk retry began. The operation retries parents first, so such a parent has failed
+// again.
 func (m *Machine) parentFailedAgain(r *record, since Time) bool {
 	return r.state == DeadLetter && m.level >= levelOperationOrder && slices.ContainsFunc(m.coldOf(r).parents, func(e Edge) bool {
 		s := m.index.get(e.Parent)
@@ -208,16 +211,16 @@ func (m *Machine) parentFailedAgain(r *record, since Time) bool {
 	})
 }
 
-// markDependencyFailed updates the reason and time of death of a dead letter that is not retried, so that its own dependents are not
-// retried either.
+// markDependencyFailed updates the reason and time of death of a dead letter that is not retried,
+// so that its own dependents are not retried either.
 func (m *Machine) markDependencyFailed(s slot, r *record) {
 	m.touch(s, r)
 	x := m.tasks.extend(r)
 	x.at, x.reason = m.now, ReasonDependency
 }
 
-// evaluateCanary ends a canary stage once each of the stage's tasks has ended or failed again, or the canary wait has elapsed. It stops the
-// operation if too many of those tasks failed.
+// evaluateCanary ends a canary stage once each of the stage's tasks has ended or failed again, or
+// the canary wait has elapsed. It stops the operation if too many of those tasks failed.
 func (m *Machine) evaluateCanary(o *operation) Result {
 	known, failed := m.canary(&o.Operation)
 	if known < len(o.Canary) && m.now < o.NextAt {
@@ -243,12 +246,14 @@ func (m *Machine) setbacks(r *record) uint32 {
 	return uint32(x.failures) + uint32(x.deaths)
 }
 
-// These values replace the setbacks of a canary task with a journal. Its own setbacks cannot show that it has failed again: they omit the
-// failures of steps, and progress resets them.
+// These values replace the setbacks of a canary task with a journal. Its own setbacks cannot show
+// that it has failed again: they omit the failures of steps, and progress resets them.
 const (
-	// canaryAttemptFailed: the task or one of its steps has failed an attempt. Like any task, it still passes if it completes.
+	// canaryAttemptFailed: the task or one of its steps has failed an attempt. Like any task, it
+	// still passes if it completes.
 	canaryAttemptFailed = math.MaxUint32 - 1
-	// canaryStepFailed: a step has failed its last attempt. The task has failed even if its handler compensates and completes.
+	// canaryStepFailed: a step has failed its last attempt. The task has failed even if its handler
+	// compensates and completes.
 	canaryStepFailed = math.MaxUint32
 )
 
@@ -265,9 +270,10 @@ func (m *Machine) failCanary(r *record, how uint32) {
 	}
 }
 
-// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if it is a dead letter, is
-// still live and has had another failure or worker death, or has a step whose failure is final. Any other task counts as a success once
-// it has left memory, or sleeps beyond the canary wait.
+// canary counts the canary tasks whose result is known, and how many of them failed again. A task
+// failed again if it is a dead letter, is still live and has had another failure or worker death,
+// or has a step whose failure is final. Any other task counts as a success once it has left memory,
+// or sleeps beyond the canary wait.
 func (m *Machine) canary(o *Operation) (known, failed int) {
 	for i, id := range o.Canary {
 		s, before := m.index.get(id), o.CanarySetbacks[i]
@@ -377,7 +383,8 @@ func (m *Machine) Operation(id ID) (Operation, bool) {
 	return o.view(), true
 }
 
-// Operations returns up to limit operations with IDs less than before, newest first. If before is 0, it starts at the newest.
+// Operations returns up to limit operations with IDs less than before, newest first. If before is
+// 0, it starts at the newest.
 func (m *Machine) Operations(before ID, limit int) []Operation {
 	ids := slices.Sorted(maps.Keys(m.operations.all))
 	var out []Operation
@@ -406,7 +413,8 @@ func (m *Machine) UnfinishedOperations() []Operation {
 // NewestOperation returns the ID of the last operation that was started, or 0 if none is known.
 func (m *Machine) NewestOperation() ID { return m.operations.newest }
 
-// CanaryOf returns how many of an operation's canary tasks have a known result, and how many of them failed again.
+// CanaryOf returns how many of an operation's canary tasks have a known result, and how many of
+// them failed again.
 func (m *Machine) CanaryOf(o *Operation) (known, failed int) { return m.canary(o) }
 
 // taggedOperation is the version of an operation record that ends with a tail.

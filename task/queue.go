@@ -62,8 +62,8 @@ type queue struct {
 	dirty     bool // already in the dirty set
 }
 
-// queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue limit it may evict an idle queue, but
-// none that is listed in spared.
+// queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue
+// limit it may evict an idle queue, but none that is listed in spared.
 func (m *Machine) queueFor(name string, spared ...string) (*queue, Code) {
 	if q, ok := m.queueNames[name]; ok {
 		return q, OK
@@ -104,7 +104,8 @@ func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
 func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
 
-// level ignores a reset of the settings after level 3, which members of any level can apply by doing nothing.
+// level ignores a reset of the settings after level 3, which members of any level can apply by
+// doing nothing.
 func (c *SetQueue) level() uint32 {
 	switch {
 	case c.Settings.Breaker != BreakerOff:
@@ -212,8 +213,9 @@ func (c *PurgeQueue) apply(m *Machine) Result {
 const (
 	// maxPurgeScan is how many tasks one step of a purge examines.
 	maxPurgeScan = 65_536
-	// From levelPacedPurges, each step of a purge after the first deletes at most maxPurgeStep tasks, to leave CPU time for requests. The
-	// first step uses the Tick's remaining budget, so a small purge usually finishes in one Tick.
+	// From levelPacedPurges, each step of a purge after the first deletes at most maxPurgeStep tasks,
+	// to leave CPU time for requests. The first step uses the Tick's remaining budget, so a small
+	// purge usually finishes in one Tick.
 	maxPurgeStep = 512
 )
 
@@ -257,8 +259,9 @@ func (m *Machine) stepPurge() bool {
 	return finished
 }
 
-// maxQueueNumbers limits the queues created in a cluster's lifetime. The number of a deleted queue is never reused, so that remaining
-// references, such as events, old results and unique windows, cannot refer to another queue.
+// maxQueueNumbers limits the queues created in a cluster's lifetime. The number of a deleted queue
+// is never reused, so that remaining references, such as events, old results and unique windows,
+// cannot refer to another queue.
 const maxQueueNumbers = 4 << 20
 
 // tombstoneWatermark is the history watermark of a deleted queue. It is above every sequence.
@@ -362,7 +365,8 @@ func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	return excess <= 0 && len(m.queues)+n <= maxQueueNumbers+1
 }
 
-// evictForQueues evicts idle queues, except those that are spared, until n more can be created. It reports whether it succeeded.
+// evictForQueues evicts idle queues, except those that are spared, until n more can be created. It
+// reports whether it succeeded.
 func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 	for len(m.queueNames)+n > m.bounds.queues {
 		if m.level < levelIdleQueueEviction || !m.dropIdle(spared) {
@@ -372,8 +376,9 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 	return len(m.queues)+n <= maxQueueNumbers+1
 }
 
-// dropIdle drops the oldest idle queue that is not spared, and reports whether there was one. At the queue limit, every request for a new
-// queue calls dropIdle. It therefore examines only the queues that may have become idle since it last found them in use.
+// dropIdle drops the oldest idle queue that is not spared, and reports whether there was one. At
+// the queue limit, every request for a new queue calls dropIdle. It therefore examines only the
+// queues that may have become idle since it last found them in use.
 func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	for n := m.idle.next(m.idle, 1); n != 0; n = m.idle.next(m.idle, n+1) {
 		q := m.queues[n]
@@ -392,11 +397,11 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	return false
 }
 
-// isIdle reports whether a queue has no tasks, history, settings or controls, and no other queue depends on it. It ignores waiting callbacks and
-// unique windows.
+// isIdle reports whether a queue has no tasks, history, settings or controls, and no other queue
+// depends on it. It ignores waiting callbacks and unique windows.
 //
-// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call touchQueue afterwards, countSettings
-// or countControl.
+// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call
+// touchQueue afterwards, countSettings or countControl.
 func (m *Machine) isIdle(q *queue) bool {
 	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 &&
 		q.controlBytes == 0 && q.settings.isUnset()

@@ -26,19 +26,22 @@ type QueueSettings struct {
 	PriorityAging Duration    // waiting time that equals one priority level; 0 means strict priorities
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
-	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes. New tasks beyond a limit are refused. 0
-	// is unlimited.
+	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes.
+	// New tasks beyond a limit are refused. 0 is unlimited.
 	MaxTasks uint64
 	MaxBytes uint64
-	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they stay here.
+	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they
+	// stay here.
 	DeadLetterQueue string
 	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 means no limit.
 	DeadLetterRetention Duration
-	// KeepStepValues makes the tasks that finish in this queue keep the values in their journals; see journal_history.go.
+	// KeepStepValues makes the tasks that finish in this queue keep the values in their journals; see
+	// journal_history.go.
 	KeepStepValues bool
 	// Fairness says what the queue's fair keys share.
 	Fairness Fairness
-	// BegunFirst puts work that has begun before the other tasks of its priority and fair key; see begun_first.go.
+	// BegunFirst puts work that has begun before the other tasks of its priority and fair key; see
+	// begun_first.go.
 	BegunFirst bool
 	// Breaker says which tasks share a circuit breaker; see breaker.go.
 	Breaker BreakerMode
@@ -90,12 +93,14 @@ const (
 	FieldBegunFirst
 	FieldBreaker
 
-	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects dispatch.
+	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects
+	// dispatch.
 	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
 	fieldsLimits = FieldMaxTasks - FieldMaxRunning
 )
 
-// Rate limits task starts to an average of Tasks per Per, with bursts of up to Burst. The zero value is unlimited.
+// Rate limits task starts to an average of Tasks per Per, with bursts of up to Burst. The zero
+// value is unlimited.
 type Rate struct {
 	Tasks uint32
 	Per   Duration
@@ -194,7 +199,8 @@ func (s *QueueSettings) read(r *reader) {
 	s.RetentionTasks = r.uint()
 }
 
-// Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk formats.
+// Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk
+// formats.
 const (
 	tagMaxRunning = iota + 1
 	tagRate
@@ -357,16 +363,16 @@ func cloneWeights(list []KeyWeight) []KeyWeight {
 	return list
 }
 
-// quotaStates are the states that count toward a queue's quota. Dead letters are excluded, because they remain until an operator acts and
-// would block new tasks until then.
+// quotaStates are the states that count toward a queue's quota. Dead letters are excluded, because
+// they remain until an operator acts and would block new tasks until then.
 var quotaStates = states(Scheduled, Blocked, Pending, Running)
 
 func countsForQuota(s State) bool { return quotaStates&(1<<s) != 0 }
 
 // countBytes updates the queue's payload bytes for a task's transition.
 //
-// Invariant: q.bytes is the total payload size of the queue's tasks in quotaStates. It is derived from the tasks and is not stored in the
-// state file.
+// Invariant: q.bytes is the total payload size of the queue's tasks in quotaStates. It is derived
+// from the tasks and is not stored in the state file.
 func (q *queue) countBytes(r *record, from, to State) {
 	switch before, now := countsForQuota(from), countsForQuota(to); {
 	case before == now:
@@ -408,8 +414,8 @@ func (q *queue) admitsAfter(gone quotaUsage, payload int) bool {
 	return (s.MaxTasks == 0 || q.quotaTasks()-gone.tasks < s.MaxTasks) && (s.MaxBytes == 0 || q.bytes-gone.bytes+uint64(payload) <= s.MaxBytes)
 }
 
-// admitsPayload reports whether the quota allows replacing r's payload with one of the given size. A payload that is no larger is always
-// allowed.
+// admitsPayload reports whether the quota allows replacing r's payload with one of the given size.
+// A payload that is no larger is always allowed.
 func (q *queue) admitsPayload(r *record, payload int) bool {
 	limit := q.settings.MaxBytes
 	return limit == 0 || payload <= int(r.payloadLen) || q.bytes-uint64(r.payloadLen)+uint64(payload) <= limit

@@ -95,7 +95,8 @@ func (m *Machine) queueView(q *queue) Queue {
 // maxLanesSeen limits how many lanes oldest and runnable examine.
 const maxLanesSeen = 65_536
 
-// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no task is pending. It skips held tasks.
+// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no
+// task is pending. It skips held tasks.
 func (m *Machine) oldest(q *queue) Time {
 	if r := m.oldestPending(q); r != nil {
 		return r.enqueued
@@ -103,7 +104,8 @@ func (m *Machine) oldest(q *queue) Time {
 	return 0
 }
 
-// OldestPending returns the task that determines a queue's OldestAt, and since when it has been pending. It returns 0 if there is none.
+// OldestPending returns the task that determines a queue's OldestAt, and since when it has been
+// pending. It returns 0 if there is none.
 func (m *Machine) OldestPending(queue string) (id ID, since Time) {
 	if q, ok := m.queueNames[queue]; ok {
 		if r := m.oldestPending(q); r != nil {
@@ -113,8 +115,8 @@ func (m *Machine) OldestPending(queue string) (id ID, since Time) {
 	return 0, 0
 }
 
-// DueSince returns the earliest time at which a pending task became due, which is after its delay or backoff. It returns 0
-// if the queue has no pending task that is not held.
+// DueSince returns the earliest time at which a pending task became due, which is after its delay
+// or backoff. It returns 0 if the queue has no pending task that is not held.
 func (m *Machine) DueSince(queue string) Time {
 	due := func(r *record) Time { return first(m.tasks.extra(r).ready, r.enqueued) }
 	if q, ok := m.queueNames[queue]; ok {
@@ -129,7 +131,8 @@ func (m *Machine) oldestPending(q *queue) *record {
 	return m.earliestPending(q, func(r *record) Time { return r.enqueued })
 }
 
-// earliestPending returns the first task of a lane for which at is lowest, or nil. It skips held tasks.
+// earliestPending returns the first task of a lane for which at is lowest, or nil. It skips held
+// tasks.
 func (m *Machine) earliestPending(q *queue, at func(*record) Time) (oldest *record) {
 	m.eachUnheldLane(q, func(*node) bool { return true }, func(lane *node) {
 		r := m.tasks.at(lane.head)

@@ -4,7 +4,8 @@ import (
 	"iter"
 )
 
-// NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a limit, so that the work can finish.
+// NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a
+// limit, so that the work can finish.
 type NeedKind uint8
 
 // The kinds.
@@ -13,19 +14,20 @@ const (
 	NeedNew NeedKind = iota
 	// NeedTick is for a schedule's tick; see ScheduleTick.OverQuota.
 	NeedTick
-	// NeedSignal is for a signal or message that its task does not wait for yet, for the result of CompleteStep, and for a hold,
-	// which is often needed when a backlog has filled the quota.
+	// NeedSignal is for a signal or message that its task does not wait for yet, for the result of
+	// CompleteStep, and for a hold, which is often needed when a backlog has filled the quota.
 	NeedSignal
 	// NeedChild is for the child of a task.
 	NeedChild
 	// NeedSession is for a worker session, without which a full quota cannot be drained.
 	NeedSession
-	// NeedFollowUp is for a task or batch that a running task adds. It is yielded even without quotas, because it may share a request
-	// that must wait.
+	// NeedFollowUp is for a task or batch that a running task adds. It is yielded even without
+	// quotas, because it may share a request that must wait.
 	NeedFollowUp
 )
 
-// QuotaNeed is what one part of a command would add to some quotas. It is valid only during the call that yields it.
+// QuotaNeed is what one part of a command would add to some quotas. It is valid only during the
+// call that yields it.
 type QuotaNeed struct {
 	Kind   NeedKind
 	Quotas []*Quota
@@ -44,11 +46,13 @@ type QuotaNeed struct {
 	templates []*NewTask
 }
 
-// refusedQueue is the queue of the placeholder that the leader proposes for a task that a quota refuses. Apply refuses the placeholder, so
-// the command has a result for each task, and a retry gets the same results. No real queue has this name.
+// refusedQueue is the queue of the placeholder that the leader proposes for a task that a quota
+// refuses. Apply refuses the placeholder, so the command has a result for each task, and a retry
+// gets the same results. No real queue has this name.
 const refusedQueue = "*"
 
-// Refuse changes the command so that it refuses only this part. It returns false if the command can only be refused as a whole.
+// Refuse changes the command so that it refuses only this part. It returns false if the command can
+// only be refused as a whole.
 func (d *QuotaNeed) Refuse(why *QuotaError) bool {
 	switch {
 	case d.tick != nil:
@@ -64,7 +68,8 @@ func (d *QuotaNeed) Refuse(why *QuotaError) bool {
 // IsRefused reports whether t is the placeholder for a task that a quota has refused.
 func (t *NewTask) IsRefused() bool { return t.refusal != nil }
 
-// Refusal returns why a task's result has the code QuotaExceeded. It is only the code if the leader did not foresee the refusal.
+// Refusal returns why a task's result has the code QuotaExceeded. It is only the code if the leader
+// did not foresee the refusal.
 func (t *NewTask) Refusal() error {
 	if t.refusal == nil {
 		return QuotaExceeded
@@ -72,13 +77,15 @@ func (t *NewTask) Refusal() error {
 	return t.refusal
 }
 
-// Follow makes t a follow-up for the quotas, as long as the lease is held. The mark stays on the leader, and does not affect Apply.
+// Follow makes t a follow-up for the quotas, as long as the lease is held. The mark stays on the
+// leader, and does not affect Apply.
 func (t *NewTask) Follow(lease LeaseRef) { t.follows = lease }
 
 // Follow is like NewTask.Follow.
 func (c *CreateBatch) Follow(lease LeaseRef) { c.follows = lease }
 
-// KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or it replaces a task that is no smaller.
+// KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or
+// it replaces a task that is no smaller.
 func (m *Machine) KeyDecides(d *QuotaNeed, e *QuotaError) bool {
 	t, old := d.task, d.replaces
 	if t == nil || d.NewQueue != "" {
@@ -121,8 +128,9 @@ func (m *Machine) AwaitsChild(id ID) bool {
 	return false
 }
 
-// QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run, finish or remove work have no needs.
-// Steps have none either, because they have run before they are recorded. The leader paces them instead.
+// QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run,
+// finish or remove work have no needs. Steps have none either, because they have run before they
+// are recorded. The leader paces them instead.
 func (m *Machine) QuotaNeeds(c Command, visit func(*QuotaNeed)) {
 	c.needs(&needWalk{m: m, visit: visit})
 }
@@ -305,8 +313,9 @@ func (m *Machine) quotasOfSchedule(s *schedule) []*Quota {
 	return nil
 }
 
-// change yields the needs of moving, editing or retrying a live task. A task that enters a quota counts as a new one. Within a quota,
-// only a larger payload needs space, and only the retry of a dead letter counts toward the rate.
+// change yields the needs of moving, editing or retrying a live task. A task that enters a quota
+// counts as a new one. Within a quota, only a larger payload needs space, and only the retry of a
+// dead letter counts toward the rate.
 func (w *needWalk) change(c *Correct) {
 	s := w.m.index.get(c.ID)
 	if s == 0 {
@@ -396,7 +405,8 @@ func (m *Machine) ByteLimits(queue string) iter.Seq[QuotaError] {
 	}
 }
 
-// FullestQuota returns the queue's memory or payload limit with the highest percentage used, or false if it has no such limit.
+// FullestQuota returns the queue's memory or payload limit with the highest percentage used, or
+// false if it has no such limit.
 func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 	for e := range m.ByteLimits(queue) {
 		if !ok || e.Percent() > fullest.Percent() {

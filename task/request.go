@@ -61,7 +61,8 @@ func (l *requestLog) add(e requestEntry) {
 	}
 }
 
-// MayHaveForgotten reports whether a request without a recorded response may nevertheless have been applied at or after since.
+// MayHaveForgotten reports whether a request without a recorded response may nevertheless have been
+// applied at or after since.
 func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	l := &m.requests
 	if _, there := l.byID[id]; there {
@@ -70,8 +71,9 @@ func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	if l.evictedUntil != 0 && since <= l.evictedUntil {
 		return true
 	}
-	// Requests dropped for the count limit are older than all retained ones. Once a retained request expires by age, the log is no longer
-	// full. By then the TTL of those dropped requests has elapsed too, so the comparison with requestTTL covers them.
+	// Requests dropped for the count limit are older than all retained ones. Once a retained request
+	// expires by age, the log is no longer full. By then the TTL of those dropped requests has
+	// elapsed too, so the comparison with requestTTL covers them.
 	return since < m.now-requestTTL || l.entries.len() == l.limit && since <= l.entries.at(0).at
 }
 
@@ -94,8 +96,8 @@ func (l *requestLog) expire(now Time, limit int) {
 	}
 }
 
-// isRefusal reports whether no part of a command succeeded. A retry of such a command is applied again: the cause of the refusal may be
-// gone, and there is no effect to duplicate.
+// isRefusal reports whether no part of a command succeeded. A retry of such a command is applied
+// again: the cause of the refusal may be gone, and there is no effect to duplicate.
 func (r *Result) isRefusal() bool {
 	done := func(i Item) bool { return i.Code.Err() == nil }
 	return r.Code.Err() != nil || len(r.Items) > 0 && !slices.ContainsFunc(r.Items, done)
@@ -137,10 +139,12 @@ func (m *Machine) replayRequest(e *requestEntry, want bool) Result {
 	return res
 }
 
-// ownerMark encloses the owner in the key of a recorded response. Request IDs are UTF-8, in which this byte never occurs.
+// ownerMark encloses the owner in the key of a recorded response. Request IDs are UTF-8, in which
+// this byte never occurs.
 const ownerMark = 0xff
 
-// requestKeyBuffer is large enough for the key of any request that the API accepts, so that building one does not allocate.
+// requestKeyBuffer is large enough for the key of any request that the API accepts, so that
+// building one does not allocate.
 const requestKeyBuffer = 256
 
 // appendKey appends the key under which the request's response is recorded.
@@ -170,7 +174,8 @@ func (m *Machine) recorded(c *Request) *requestEntry {
 	return nil
 }
 
-// sharedWithOtherSession reports whether replaying the shared response to a Lease would hand out the tasks of another session.
+// sharedWithOtherSession reports whether replaying the shared response to a Lease would hand out
+// the tasks of another session.
 func (m *Machine) sharedWithOtherSession(c *Request) bool {
 	lease, ok := c.Command.(*Lease)
 	return ok && slices.ContainsFunc(m.SharedResponse(c.ID), func(it Item) bool {
@@ -190,11 +195,13 @@ func (m *Machine) RecordedItems(c *Request) []Item {
 	return nil
 }
 
-// SharedResponse returns the items of the response that is recorded for a request ID without an owner, if there is one.
+// SharedResponse returns the items of the response that is recorded for a request ID without an
+// owner, if there is one.
 func (m *Machine) SharedResponse(id string) []Item { return m.RecordedItems(&Request{ID: id}) }
 
-// claim reports whether owner may use the producer. A producer without an owner goes to the first owner that uses it. A command without
-// an owner comes from a caller who needs no token, and may use any producer.
+// claim reports whether owner may use the producer. A producer without an owner goes to the first
+// owner that uses it. A command without an owner comes from a caller who needs no token, and may
+// use any producer.
 func (p *producer) claim(owner string) bool {
 	if p.owner == "" {
 		p.owner = strings.Clone(owner)
@@ -209,7 +216,8 @@ func ownerLevel(owner string) uint32 {
 	return LevelRequestOwners
 }
 
-// appendOwner ends a command or record with its owner. Without an owner, the encoding is that of earlier levels.
+// appendOwner ends a command or record with its owner. Without an owner, the encoding is that of
+// earlier levels.
 func appendOwner(b []byte, owner string) []byte {
 	if owner == "" {
 		return b
@@ -229,7 +237,8 @@ func (r *reader) owner() string {
 	return owner
 }
 
-// RequestBegun reports whether a command, or another part of the same enqueue request, has been applied and is still remembered.
+// RequestBegun reports whether a command, or another part of the same enqueue request, has been
+// applied and is still remembered.
 func (m *Machine) RequestBegun(c Command) bool {
 	if _, ok := c.(*AuditGroup); ok { // the result depends only on the commands of the group
 		return true

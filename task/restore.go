@@ -9,12 +9,14 @@ import (
 	"strings"
 )
 
-// Timeline is a period of a cluster's history. The first begins with the cluster, and each restore begins a new one. Entries of the parent
-// timeline after the restore point are not part of the new timeline.
+// Timeline is a period of a cluster's history. The first begins with the cluster, and each restore
+// begins a new one. Entries of the parent timeline after the restore point are not part of the new
+// timeline.
 type Timeline struct {
 	ID     uint64 // 0 for the first timeline; later ones are greater
 	Parent uint64 // timeline that it forked from
-	// Index is the last entry that it inherits from the parent, and Time is the state time after that entry.
+	// Index is the last entry that it inherits from the parent, and Time is the state time after that
+	// entry.
 	Index uint64
 	Time  Time
 }
@@ -31,21 +33,24 @@ type Restoration struct {
 	Timeline uint64
 	// Level is the minimum feature level of the restored state, which is always at least LevelFeatures.
 	Level uint32
-	// Counters are the minimum counters of the restored state, derived from the state that it replaces, if any.
+	// Counters are the minimum counters of the restored state, derived from the state that it
+	// replaces, if any.
 	Counters Counters
 	Why      string // reason for the suspension; at most 1 KiB
 }
 
-// timelineImports is the shift that gives each timeline its own range of import counts, so that an import prepared in another timeline is
-// stale.
+// timelineImports is the shift that gives each timeline its own range of import counts, so that an
+// import prepared in another timeline is stale.
 const timelineImports = 32
 
-// PrepareRestore starts a new timeline from the state of a backup. It is not a command: it changes a machine that is not yet part of a
-// cluster, and the caller then writes the changes as a normal checkpoint.
+// PrepareRestore starts a new timeline from the state of a backup. It is not a command: it changes
+// a machine that is not yet part of a cluster, and the caller then writes the changes as a normal
+// checkpoint.
 //
-//   - Task, session and producer IDs and tokens advance past all values that may have been issued since the backup.
-//   - Leases end without counting an attempt, sessions are closed and producers are dropped. Outcomes and producer retries from before the
-//     restore are therefore refused.
+//   - Task, session and producer IDs and tokens advance past all values that may have been issued
+//     since the backup.
+//   - Leases end without counting an attempt, sessions are closed and producers are dropped.
+//     Outcomes and producer retries from before the restore are therefore refused.
 //   - The cluster is suspended.
 //
 // It returns ErrNewerLevel if this version does not support the feature level.
@@ -76,18 +81,19 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	return nil
 }
 
-// InstallImage replaces the state with a prepared state file, which every member must already have. The replacement happens after the
-// entry, so the changes of other commands in the entry are lost. The machine itself changes nothing, and passes the command to its owner in
-// Effects.
+// InstallImage replaces the state with a prepared state file, which every member must already have.
+// The replacement happens after the entry, so the changes of other commands in the entry are lost.
+// The machine itself changes nothing, and passes the command to its owner in Effects.
 //
-// The code is WrongState if the state has already reached the timeline. It is WrongTerm if the term has changed since the file was
-// distributed, because another leader may have added members that lack the file.
+// The code is WrongState if the state has already reached the timeline. It is WrongTerm if the term
+// has changed since the file was distributed, because another leader may have added members that
+// lack the file.
 type InstallImage struct {
 	SHA256   [32]byte // of the file
 	Timeline uint64   // timeline that the file begins
 	Term     uint64   // term of the leader that distributed the file
-	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file, instead of replacing those in the file. See
-	// Machine.Adopts.
+	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file, instead of
+	// replacing those in the file. See Machine.Adopts.
 	Adopt Adoption
 }
 
@@ -113,8 +119,8 @@ func (c *InstallImage) apply(m *Machine) Result {
 	return Result{}
 }
 
-// Kept returns this machine's records that an online restore preserves: access tokens, settings, quotas and the audit log. Restoring old
-// tokens could revive revoked ones or lock users out.
+// Kept returns this machine's records that an online restore preserves: access tokens, settings,
+// quotas and the audit log. Restoring old tokens could revive revoked ones or lock users out.
 func (m *Machine) Kept() []Record {
 	var kept []Record
 	for key, d := range m.documents.byKey {
@@ -127,7 +133,8 @@ func (m *Machine) Kept() []Record {
 	return m.audit.appendFrom(kept, 0)
 }
 
-// IsKept reports whether a restore removes a record from the backup, because only the cluster's own records of that type are valid.
+// IsKept reports whether a restore removes a record from the backup, because only the cluster's own
+// records of that type are valid.
 func IsKept(k Kind, key []byte) bool {
 	if k != KindDocument || len(key) == 0 {
 		return k == KindAudit
@@ -145,7 +152,8 @@ func Installs(entry []byte) bool {
 	})
 }
 
-// Tags of the meta record's optional fields, which are omitted when zero. They are part of the on-disk formats.
+// Tags of the meta record's optional fields, which are omitted when zero. They are part of the
+// on-disk formats.
 const (
 	tagTimeline = iota + 1
 	tagSuspension
@@ -257,20 +265,23 @@ func (m *Machine) readMetaTags(r *reader) {
 	}
 }
 
-// AnyTimeline marks an entry that is valid in every timeline because it does not depend on its proposer's state. It is used for entries
-// that are appended to the log of a stopped member.
+// AnyTimeline marks an entry that is valid in every timeline because it does not depend on its
+// proposer's state. It is used for entries that are appended to the log of a stopped member.
 const AnyTimeline = 1<<64 - 1
 
 var (
-	// ErrRestored refuses an entry that was proposed before a restore but follows it in the log. Its IDs could refer to other records in
-	// the restored state. Every member refuses the entry without changes and continues with the next.
+	// ErrRestored refuses an entry that was proposed before a restore but follows it in the log. Its
+	// IDs could refer to other records in the restored state. Every member refuses the entry without
+	// changes and continues with the next.
 	ErrRestored = errors.New("the cluster was restored before this request was applied: check the current state before retrying")
-	// ErrMissedRestore refuses an entry from a timeline that this state has not reached. Later entries must not be applied either.
+	// ErrMissedRestore refuses an entry from a timeline that this state has not reached. Later
+	// entries must not be applied either.
 	ErrMissedRestore = errors.New("the state predates a restore that the log has already passed")
 )
 
-// checkTimeline refuses an entry from a timeline other than the state's. A proposer's state includes only committed entries, so the restore
-// that began an entry's timeline always precedes the entry in the log. A member that has applied the log is therefore never in an earlier
+// checkTimeline refuses an entry from a timeline other than the state's. A proposer's state
+// includes only committed entries, so the restore that began an entry's timeline always precedes
+// the entry in the log. A member that has applied the log is therefore never in an earlier
 // timeline.
 func (m *Machine) checkTimeline(h Header) error {
 	switch {
@@ -282,15 +293,17 @@ func (m *Machine) checkTimeline(h Header) error {
 	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d", ErrMissedRestore, h.Timeline, m.timeline.ID)
 }
 
-// Adoption identifies the last record in the audit log of a backup. The zero value means that nothing is adopted.
+// Adoption identifies the last record in the audit log of a backup. The zero value means that
+// nothing is adopted.
 type Adoption struct {
 	Sequence uint64
 	Hash     [sha256.Size]byte
 }
 
-// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit log into this cluster. Only a new cluster
-// adopts them: one that shares no history with the backup, has not been restored before, and either has no tokens or has never had a task.
-// Any other cluster keeps its own tokens, which are more recent than the backup's.
+// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit
+// log into this cluster. Only a new cluster adopts them: one that shares no history with the
+// backup, has not been restored before, and either has no tokens or has never had a task. Any other
+// cluster keeps its own tokens, which are more recent than the backup's.
 func (m *Machine) Adopts(backup *Machine) Adoption {
 	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
 	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
@@ -312,8 +325,9 @@ func (m *Machine) TokenRecords() int {
 	return 0
 }
 
-// KeptAfter is like Kept, but for an adoption. The returned records are added to those of the backup: a document replaces the backup's
-// document of the same name, and the audit records are renumbered and rehashed to continue the backup's chain.
+// KeptAfter is like Kept, but for an adoption. The returned records are added to those of the
+// backup: a document replaces the backup's document of the same name, and the audit records are
+// renumbered and rehashed to continue the backup's chain.
 func (m *Machine) KeptAfter(a Adoption) []Record {
 	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
 	for _, r := range m.Audit(0, len(m.audit.entries)) {
@@ -348,8 +362,9 @@ func (a *Adoption) read(r *reader) {
 // maxSuspendedWhy is the maximum length of Suspension.Why in bytes.
 const maxSuspendedWhy = 1 << 10
 
-// Suspension is the state in which a restored cluster starts. Requests can create and change tasks, but nothing happens automatically: no
-// task is leased, and timers, schedules, bulk operations, callbacks and retention are paused. Worker sessions still open and expire.
+// Suspension is the state in which a restored cluster starts. Requests can create and change tasks,
+// but nothing happens automatically: no task is leased, and timers, schedules, bulk operations,
+// callbacks and retention are paused. Worker sessions still open and expire.
 //
 // Invariant: no task runs while the cluster is suspended.
 type Suspension struct {
@@ -357,8 +372,8 @@ type Suspension struct {
 	Why   string
 }
 
-// ResumeCluster ends the suspension. Items[0].Other is 1 if the cluster was suspended, and otherwise 0. Overdue work is then handled as
-// after an outage of the same length.
+// ResumeCluster ends the suspension. Items[0].Other is 1 if the cluster was suspended, and
+// otherwise 0. Overdue work is then handled as after an outage of the same length.
 type ResumeCluster struct{}
 
 // Suspended returns the current suspension, or false if the cluster is not suspended.
@@ -376,7 +391,8 @@ func (*ResumeCluster) creates() creation      { return creation{} }
 func (*ResumeCluster) needs(*needWalk)        {}
 func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.suspended() }
 
-// apply ends the suspension, announces the queues with pending tasks and applies the overdue retention.
+// apply ends the suspension, announces the queues with pending tasks and applies the overdue
+// retention.
 func (*ResumeCluster) apply(m *Machine) Result {
 	if !m.suspended() {
 		return Result{Items: []Item{{}}}

@@ -9,7 +9,8 @@ type Result struct {
 	Written []JournalEntry
 	// Notes has the rest of each write's result. It is nil below LevelStepRules.
 	Notes []WriteNotes
-	// Replayed means that this is the recorded response to an earlier command, and that nothing was applied.
+	// Replayed means that this is the recorded response to an earlier command, and that nothing was
+	// applied.
 	Replayed bool
 	// Partial means that a Lease stopped at LeaseBytes, so more tasks may be eligible.
 	Partial bool
@@ -72,7 +73,8 @@ type Revoked struct {
 	Why     RevokeReason
 }
 
-// StopRequest asks the session that holds a lease to end the attempt. The lease remains valid until the attempt ends.
+// StopRequest asks the session that holds a lease to end the attempt. The lease remains valid until
+// the attempt ends.
 type StopRequest struct {
 	Session uint64
 	Lease   LeaseRef
@@ -109,7 +111,8 @@ type Effects struct {
 	Ready []string
 	// Revoked lists the leases that ended without an outcome from their worker.
 	Revoked []Revoked
-	// Stopping lists the leases whose workers are asked to stop. Each lease remains valid until its attempt ends.
+	// Stopping lists the leases whose workers are asked to stop. Each lease remains valid until its
+	// attempt ends.
 	Stopping []StopRequest
 	// Cancelling lists the leases whose tasks were cancelled gracefully.
 	Cancelling []StopRequest
@@ -125,6 +128,7 @@ type Effects struct {
 	ExpiredBatches int
 	// Checksums holds the entry's Checksum commands.
 	Checksums []Checksum
-	// Image identifies the state file that replaces the state after this entry. Its Timeline is 0 if there is none.
+	// Image identifies the state file that replaces the state after this entry. Its Timeline is 0 if
+	// there is none.
 	Image InstallImage
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// schedule creates tasks from a template at nominal times. The machine does no calendar arithmetic: each command specifies the tick and its
-// successor.
+// schedule creates tasks from a template at nominal times. The machine does no calendar arithmetic:
+// each command specifies the tick and its successor.
 //
 // Invariant: a paused schedule has no next tick.
 type schedule struct {
@@ -93,14 +93,14 @@ func (m *Machine) startable(s *schedule) bool {
 		(len(s.live) == 0 || s.policy.Overlap == OverlapAllow || s.policy.Overlap == OverlapReplaceWaiting)
 }
 
-// heldByPause reports whether a tick must wait because its schedule is paused. From levelTriggerWhilePaused on, manual triggers do not
-// wait.
+// heldByPause reports whether a tick must wait because its schedule is paused. From
+// levelTriggerWhilePaused on, manual triggers do not wait.
 func (m *Machine) heldByPause(s *schedule, o occurrence) bool {
 	return s.paused && (o.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
-// wakeStartable makes the next Tick check every queued tick that can fire. A member does the same when it loads its state, so restarted
-// members agree with the others.
+// wakeStartable makes the next Tick check every queued tick that can fire. A member does the same
+// when it loads its state, so restarted members agree with the others.
 func (m *Machine) wakeStartable() {
 	for _, s := range m.schedules.sorted {
 		if m.startable(s) {
@@ -161,7 +161,8 @@ const maxScheduleName = 128
 // maxScheduleText is the maximum length of a schedule's expression and of its time zone, in bytes.
 const maxScheduleText = 1024
 
-// valid checks only the conditions that the machine relies on. The proposer validates more, with better error messages.
+// valid checks only the conditions that the machine relies on. The proposer validates more, with
+// better error messages.
 func (c *PutSchedule) valid() bool {
 	t := &c.Template
 	p := &c.Policy
@@ -249,7 +250,8 @@ func (c *PutSchedule) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: s.id, Other: s.revision}}}
 }
 
-// HasSchedule reports whether the stored schedule is already what c declares, so that c would only raise its revision.
+// HasSchedule reports whether the stored schedule is already what c declares, so that c would only
+// raise its revision.
 func (m *Machine) HasSchedule(c *PutSchedule) bool {
 	s, policy := m.schedules.byName[c.Name], c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)

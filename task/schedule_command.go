@@ -1,7 +1,7 @@
 package task
 
-// ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without interpreting it. The proposer, which has
-// time zone data, computes the ticks.
+// ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without
+// interpreting it. The proposer, which has time zone data, computes the ticks.
 type ScheduleSpec struct {
 	Expression string
 	Dialect    ScheduleDialect
@@ -15,20 +15,21 @@ type ScheduleDialect uint8
 
 // The dialects. Their numbers are part of the on-disk formats.
 const (
-	// DialectFirst is the original dialect. If one day field starts with */ and the other is restricted, a day that matches either field
-	// matches.
+	// DialectFirst is the original dialect. If one day field starts with */ and the other is
+	// restricted, a day that matches either field matches.
 	DialectFirst ScheduleDialect = iota
-	// DialectCrond follows crond, and adds last, nth and nearest days, and multiple expressions, one per line. It requires
-	// LevelScheduleTerms.
+	// DialectCrond follows crond, and adds last, nth and nearest days, and multiple expressions, one
+	// per line. It requires LevelScheduleTerms.
 	DialectCrond
-	// DialectCalendar adds excluded dates, years, intervals in calendar days, and day fields that must both match. It requires
-	// LevelScheduleCalendar.
+	// DialectCalendar adds excluded dates, years, intervals in calendar days, and day fields that
+	// must both match. It requires LevelScheduleCalendar.
 	DialectCalendar
 
 	dialectCount
 )
 
-// MisfirePolicy determines what happens to ticks that are later than the grace period, for example after an outage.
+// MisfirePolicy determines what happens to ticks that are later than the grace period, for example
+// after an outage.
 type MisfirePolicy uint8
 
 // The policies. Their numbers are part of the on-disk formats.
@@ -56,35 +57,39 @@ const (
 	OverlapQueueOne
 	// OverlapTerminate cancels the earlier tasks without waiting for their workers.
 	OverlapTerminate
-	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the running tasks to stop, and queues the tick
-	// until all earlier tasks have ended. A further tick replaces the queued one.
+	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the running
+	// tasks to stop, and queues the tick until all earlier tasks have ended. A further tick replaces
+	// the queued one.
 	OverlapCancel
-	// OverlapReplaceWaiting creates another task, and then cancels the earlier tasks that have not started. It requires
-	// LevelReplaceWaiting.
+	// OverlapReplaceWaiting creates another task, and then cancels the earlier tasks that have not
+	// started. It requires LevelReplaceWaiting.
 	OverlapReplaceWaiting
 
 	overlapCount
 )
 
-// SchedulePolicy configures how a schedule handles late and overlapping ticks, when it ends and how much history it keeps.
+// SchedulePolicy configures how a schedule handles late and overlapping ticks, when it ends and how
+// much history it keeps.
 type SchedulePolicy struct {
 	Misfire MisfirePolicy
 	CatchUp uint32   // maximum late ticks to fire under MisfireCatchUp
 	Grace   Duration // a tick that is later than this is a misfire
 	Overlap OverlapPolicy
 	Ledger  uint32 // minimum number of ledger entries to keep
-	// MaxRuns ends the schedule after that many ticks have created tasks, and MaxFailures after that many consecutive dead letters. 0 is
-	// unlimited.
+	// MaxRuns ends the schedule after that many ticks have created tasks, and MaxFailures after that
+	// many consecutive dead letters. 0 is unlimited.
 	MaxRuns, MaxFailures uint32
-	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires LevelScheduleCalendar.
+	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires
+	// LevelScheduleCalendar.
 	ExpandAll bool
-	// Deadline is how long after a tick a run should have succeeded, or 0. It affects only the reported health, and requires
-	// LevelScheduleHealth.
+	// Deadline is how long after a tick a run should have succeeded, or 0. It affects only the
+	// reported health, and requires LevelScheduleHealth.
 	Deadline Duration
 }
 
-// PutSchedule creates or replaces a schedule: Items[0] = {ID, Other: revision}. If the spec is unchanged, the next tick is kept. A paused
-// schedule stays paused. An ended schedule restarts if its definition changes.
+// PutSchedule creates or replaces a schedule: Items[0] = {ID, Other: revision}. If the spec is
+// unchanged, the next tick is kept. A paused schedule stays paused. An ended schedule restarts if
+// its definition changes.
 type PutSchedule struct {
 	Name     string
 	Spec     ScheduleSpec
@@ -101,8 +106,9 @@ type PutSchedule struct {
 // DeleteSchedule removes a schedule. Its tasks are not affected.
 type DeleteSchedule struct{ Name string }
 
-// SetSchedulePaused pauses a schedule, or resumes a paused or ended one. When resuming, Next and Due describe the first tick. The code is
-// ResolveAgain if the definition has changed since they were computed.
+// SetSchedulePaused pauses a schedule, or resumes a paused or ended one. When resuming, Next and
+// Due describe the first tick. The code is ResolveAgain if the definition has changed since they
+// were computed.
 type SetSchedulePaused struct {
 	Name      string
 	Paused    bool
@@ -110,14 +116,15 @@ type SetSchedulePaused struct {
 	Revision  uint64 // revision for which Next and Due were computed, or 0 for any; requires LevelScheduleRevision
 }
 
-// TriggerSchedule fires a schedule manually, even if it is paused: Items[0] = {ID, Code, State, Other: GroupKind}. The code OK with the ID
-// 0 means that the tick was queued.
+// TriggerSchedule fires a schedule manually, even if it is paused: Items[0] = {ID, Code, State,
+// Other: GroupKind}. The code OK with the ID 0 means that the tick was queued.
 type TriggerSchedule struct {
 	Name   string
 	Offset ZoneOffset
 }
 
-// BackfillSchedule creates tasks for past nominal times, ignoring the overlap policy: Items[i] = {ID, Code, State, Other: GroupKind}.
+// BackfillSchedule creates tasks for past nominal times, ignoring the overlap policy: Items[i] =
+// {ID, Code, State, Other: GroupKind}.
 type BackfillSchedule struct {
 	Name     string
 	Nominals []Time       // ascending, at most 2,000
@@ -134,12 +141,14 @@ type ScheduleTick struct {
 	Missed   uint32
 	Last     Time       // last nominal time of the run of Missed ticks that starts at Nominal
 	Offset   ZoneOffset // at Nominal
-	// OverQuota postpones the tick, or skips it below LevelQuotaDelays. The code is QuotaExceeded. It requires LevelQuotas.
+	// OverQuota postpones the tick, or skips it below LevelQuotaDelays. The code is QuotaExceeded. It
+	// requires LevelQuotas.
 	OverQuota bool
 }
 
-// FireSchedules fires due ticks: Items[i] = {ID, Code, State}. Any tick other than a schedule's next is ignored with the code WrongState,
-// so a tick fires once regardless of how often and by which leader it is proposed.
+// FireSchedules fires due ticks: Items[i] = {ID, Code, State}. Any tick other than a schedule's
+// next is ignored with the code WrongState, so a tick fires once regardless of how often and by
+// which leader it is proposed.
 type FireSchedules struct{ Ticks []ScheduleTick }
 
 // Limits on schedules.
@@ -150,7 +159,8 @@ const (
 	MaxScheduleBytes = 512 << 20
 	// MaxCalendarText is the maximum size of an expression in DialectCalendar, in bytes.
 	MaxCalendarText = 16 << 10
-	// MaxScheduleLive limits the unfinished tasks, workflows and batches that one schedule tracks. Further ticks are skipped.
+	// MaxScheduleLive limits the unfinished tasks, workflows and batches that one schedule tracks.
+	// Further ticks are skipped.
 	MaxScheduleLive = 1000
 	// MaxScheduleLedger is how many ledger entries of a schedule can be kept.
 	MaxScheduleLedger = 1000

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps, in bytes.
+// MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps,
+// in bytes.
 const MaxScheduleReason = 256
 
 // OperatorNote says who changed a schedule, when and why. The zero value means that this is unknown.
@@ -14,7 +15,8 @@ type OperatorNote struct {
 	By, Reason string
 }
 
-// ScheduleNotes is what operators have recorded about a schedule. It is not part of the definition, so PutSchedule keeps it.
+// ScheduleNotes is what operators have recorded about a schedule. It is not part of the definition,
+// so PutSchedule keeps it.
 //
 // Invariant: only a paused schedule has a Pause, and Through is at most Acknowledgement.At.
 type ScheduleNotes struct {
@@ -24,8 +26,9 @@ type ScheduleNotes struct {
 	Through Time
 }
 
-// AcknowledgeSchedule records that an operator knows of the problems that a schedule had up to a time. It affects only the reported health.
-// It does nothing if those problems are already acknowledged.
+// AcknowledgeSchedule records that an operator knows of the problems that a schedule had up to a
+// time. It affects only the reported health. It does nothing if those problems are already
+// acknowledged.
 type AcknowledgeSchedule struct {
 	Name    string
 	Through Time
@@ -39,14 +42,15 @@ func (m *Machine) ScheduleNotes(name string) ScheduleNotes {
 	return ScheduleNotes{}
 }
 
-// RetriesAcknowledged reports whether a run was being retried when its schedule was last acknowledged. The acknowledgement then covers the
-// run's further failed attempts.
+// RetriesAcknowledged reports whether a run was being retried when its schedule was last
+// acknowledged. The acknowledgement then covers the run's further failed attempts.
 func (m *Machine) RetriesAcknowledged(schedule string, run ID) bool {
 	s, ok := m.schedules.byName[schedule]
 	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledged, run)
 }
 
-// retriedRuns returns a schedule's recent runs that are being retried, and have not failed after the given time.
+// retriedRuns returns a schedule's recent runs that are being retried, and have not failed after
+// the given time.
 func (m *Machine) retriedRuns(s *schedule, through Time) (ids []ID) {
 	for _, run := range slices.Concat(s.runs.ended, m.appendOpenRuns(nil, s)) { // a retried dead letter belongs to a run that has ended
 		if run.State != None && run.State != DeadLetter {
@@ -104,7 +108,8 @@ func (c *AcknowledgeSchedule) apply(m *Machine) Result {
 	return Result{}
 }
 
-// rewind drops an acknowledgement that was made after the target of a rewind, because it would cover the failures until then.
+// rewind drops an acknowledgement that was made after the target of a rewind, because it would
+// cover the failures until then.
 func (n *ScheduleNotes) rewind(w *timeRewind) {
 	if n.Acknowledgement.At > w.to {
 		n.Acknowledgement, n.Through = OperatorNote{}, 0

@@ -12,7 +12,8 @@ const KeptRuns = 20
 // maxRecordedRuns leaves room for the last failure and its recovery.
 const maxRecordedRuns = KeptRuns + 2
 
-// ImportLabel is the task label that records which import of a crontab or CronJob a schedule belongs to.
+// ImportLabel is the task label that records which import of a crontab or CronJob a schedule
+// belongs to.
 const ImportLabel = "import_source"
 
 // Run is the task, workflow or batch of one tick or trigger. Backfills are not runs.
@@ -30,8 +31,8 @@ type Run struct {
 	Superseded bool
 }
 
-// runLog records how a schedule's runs ended. It outlives their tasks and the ledger, so that the schedule's health depends on neither
-// retention nor the number of skipped ticks.
+// runLog records how a schedule's runs ended. It outlives their tasks and the ledger, so that the
+// schedule's health depends on neither retention nor the number of skipped ticks.
 type runLog struct {
 	ended   []Run // at most maxRecordedRuns, by ascending ID
 	success Run   // the completed run with the highest ID, or the zero value
@@ -70,8 +71,9 @@ func (l *runLog) byEnd() []Run {
 	return runs
 }
 
-// lastFailure returns the run that failed or was superseded last, and the first later run that succeeded afterwards. Either may be 0. An
-// alert needs both to report the failure once, however many runs end between two evaluations.
+// lastFailure returns the run that failed or was superseded last, and the first later run that
+// succeeded afterwards. Either may be 0. An alert needs both to report the failure once, however
+// many runs end between two evaluations.
 func lastFailure(byEnd []Run) (failure, recovery ID) {
 	for _, run := range byEnd {
 		switch {
@@ -84,8 +86,9 @@ func lastFailure(byEnd []Run) (failure, recovery ID) {
 	return failure, recovery
 }
 
-// continuesOutage reports whether r is an imported job whose schedule has not succeeded since a run became a dead letter by expiring. That
-// dead letter stands for the whole outage, so r is cancelled when it expires too, unless it has started.
+// continuesOutage reports whether r is an imported job whose schedule has not succeeded since a run
+// became a dead letter by expiring. That dead letter stands for the whole outage, so r is cancelled
+// when it expires too, unless it has started.
 func (m *Machine) continuesOutage(r *record) bool {
 	if m.level < levelLastFailure || r.flags&flagScheduled == 0 || m.tasks.extra(r).token != 0 {
 		return false
@@ -119,8 +122,8 @@ func (m *Machine) recordRun(s *schedule, id ID, r *record, as State) {
 	m.touchSchedule(s)
 }
 
-// tickOfAdder returns the tick of the task that adds t to its batch, if a schedule created that batch. The run must end with t if t ends
-// last, and only tasks with a tick end runs.
+// tickOfAdder returns the tick of the task that adds t to its batch, if a schedule created that
+// batch. The run must end with t if t ends last, and only tasks with a tick end runs.
 func (m *Machine) tickOfAdder(t *NewTask) tickRef {
 	i := m.index.get(t.AddedBy.ID)
 	if m.level < LevelScheduleHealth || i == 0 || m.batchOf(m.tasks.at(i)) != t.Batch {
@@ -129,8 +132,9 @@ func (m *Machine) tickOfAdder(t *NewTask) tickRef {
 	return m.coldOf(m.tasks.at(i)).tick
 }
 
-// droppedWork reports whether tasks of a workflow or batch were removed instead of being run. A successful workflow cancels the failure
-// handlers that it does not need, so it may have cancelled tasks.
+// droppedWork reports whether tasks of a workflow or batch were removed instead of being run. A
+// successful workflow cancels the failure handlers that it does not need, so it may have cancelled
+// tasks.
 func (m *Machine) droppedWork(id ID) bool {
 	switch m.groupOf(id) {
 	case WorkflowGroup:
@@ -157,7 +161,8 @@ func (m *Machine) recordRecovery(s *schedule, r *record, to State) {
 	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) { // a dead letter can outlive its batch
 		return
 	}
-	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer needed may complete one.
+	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer
+	// needed may complete one.
 	worked := to == Completed || to == Cancelled && m.tasks.extra(r).reason == ReasonNotNeeded
 	if as, _ := m.endOf(run.ID, to); !worked || as != Completed || m.droppedWork(run.ID) {
 		return
@@ -229,8 +234,8 @@ func (run *Run) read(r *reader) {
 	}
 }
 
-// ScheduleRuns returns a schedule's recorded runs by ascending ID, and its last success, whose ID is 0 if there is none. Runs that ended
-// below LevelScheduleHealth are not recorded.
+// ScheduleRuns returns a schedule's recorded runs by ascending ID, and its last success, whose ID
+// is 0 if there is none. Runs that ended below LevelScheduleHealth are not recorded.
 func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	s, ok := m.schedules.byName[name]
 	if !ok {
@@ -239,7 +244,8 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	return slices.Clone(s.runs.ended), s.runs.success
 }
 
-// OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not paused, and of its newest KeptRuns.
+// OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not
+// paused, and of its newest KeptRuns.
 func (m *Machine) OpenRuns() (runs []Run) {
 	for _, s := range m.schedules.sorted {
 		runs = m.appendOpenRuns(runs, s)
@@ -256,7 +262,8 @@ func (m *Machine) appendOpenRuns(runs []Run, s *schedule) []Run {
 	return runs
 }
 
-// RunTasks describes the live tasks of a run by an example of each condition. An ID is 0 if no task is in that condition.
+// RunTasks describes the live tasks of a run by an example of each condition. An ID is 0 if no task
+// is in that condition.
 type RunTasks struct {
 	Nominal, Created Time
 	Running          ID
@@ -264,10 +271,12 @@ type RunTasks struct {
 	Dead             ID   // a dead letter
 	Waiting          ID   // a scheduled or blocked task
 	Pending          []ID // pending tasks that differ in their queue, kind or options; at most maxPendingExamples
-	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes that task, or else a pending one.
+	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes
+	// that task, or else a pending one.
 	Deferred  ID
 	Unreached Unreached
-	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or a task became a dead letter.
+	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or
+	// a task became a dead letter.
 	Retries     []RunRetry
 	LastFailure Time
 	// DeadLetters lists every dead letter. LastDeath is when a task last became one.
@@ -282,8 +291,8 @@ type RunRetry struct {
 	ID       ID
 	State    State
 	Failures uint32 // of the task or of the step, whichever has more
-	// FailedAt is the time of the last failure, and StartedAt that of the last lease. ReadyAt is when a pending or running task became
-	// pending.
+	// FailedAt is the time of the last failure, and StartedAt that of the last lease. ReadyAt is when
+	// a pending or running task became pending.
 	FailedAt, StartedAt, ReadyAt Time
 }
 
@@ -350,7 +359,8 @@ func (t *RunTasks) note(r *record, x *extra) {
 	}
 }
 
-// retryOf describes a live task's failures. The result has no failures unless the task is being retried.
+// retryOf describes a live task's failures. The result has no failures unless the task is being
+// retried.
 func (m *Machine) retryOf(r *record) RunRetry {
 	if r.state == DeadLetter {
 		return RunRetry{}

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// session is an open worker session. Its leases form a linked list through the records of its running tasks, oldest first. That list is the
-// only record of which worker runs which task, so leases cannot leak.
+// session is an open worker session. Its leases form a linked list through the records of its
+// running tasks, oldest first. That list is the only record of which worker runs which task, so
+// leases cannot leak.
 type session struct {
 	id       uint64
 	worker   string
@@ -38,7 +39,8 @@ type session struct {
 	failedAt    Time // see SessionFailedAt
 }
 
-// servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round robin.
+// servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round
+// robin.
 type servedQueue struct {
 	name       string
 	weight     int64
@@ -213,7 +215,8 @@ func (*CloseSession) level() uint32     { return BaseLevel }
 func (*CloseSession) creates() creation { return creation{} }
 func (*CloseSession) needs(*needWalk)   {}
 
-// apply ends a session gracefully. An unknown session is not an error, because the request may be a retry.
+// apply ends a session gracefully. An unknown session is not an error, because the request may be a
+// retry.
 func (c *CloseSession) apply(m *Machine) Result {
 	if s, ok := m.sessions.get(c.Session); ok {
 		m.endSession(s, nil)
@@ -275,8 +278,9 @@ func (c *MarkSilent) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-// endSession removes a session and requeues its tasks. started is nil if the session was closed. Otherwise it has expired: each
-// task whose token is in started counts a worker death, and the other leases are lost.
+// endSession removes a session and requeues its tasks. started is nil if the session was closed.
+// Otherwise it has expired: each task whose token is in started counts a worker death, and the
+// other leases are lost.
 func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	m.dropAllSticky(s) // do this first, so that the requeued tasks are not reserved for this session
 	m.announceReserved(s)
@@ -310,7 +314,8 @@ func (m *Machine) requeue(s slot, r *record) {
 	m.undoAttempt(s, r, worker)
 }
 
-// undoAttempt records the attempt as an interruption and makes the task pending. The task must not be in a list; see leave.
+// undoAttempt records the attempt as an interruption and makes the task pending. The task must not
+// be in a list; see leave.
 func (m *Machine) undoAttempt(s slot, r *record, worker string) {
 	m.recordInterruption(r, worker)
 	m.tasks.extend(r).attempt--
@@ -356,7 +361,8 @@ func (c *DrainSession) isNoOp(m *Machine) bool {
 	return ok && s.draining
 }
 
-// apply marks a session as draining. No more tasks are reserved for it, and its existing reservations are released.
+// apply marks a session as draining. No more tasks are reserved for it, and its existing
+// reservations are released.
 func (c *DrainSession) apply(m *Machine) Result {
 	item := Item{ID: ID(c.Session)}
 	s, ok := m.sessions.get(c.Session)

@@ -2,13 +2,14 @@ package task
 
 import "slices"
 
-// RecordStarts records the tokens of leases whose tasks a session is known to have started. When the session expires, they count worker
-// deaths like those in Expiry.Started, which holds only what the current leader has heard. The code is UnknownSession if the session has
-// ended.
+// RecordStarts records the tokens of leases whose tasks a session is known to have started. When
+// the session expires, they count worker deaths like those in Expiry.Started, which holds only what
+// the current leader has heard. The code is UnknownSession if the session has ended.
 //
-// A local worker crashes with the leader, so the leader records all its starts, and Tokens replaces the stored list. For any other session,
-// it records the starts of UnrecordedLeases, and Tokens is merged into the list, because requests can be concurrent. The merge drops the
-// leases that have ended.
+// A local worker crashes with the leader, so the leader records all its starts, and Tokens replaces
+// the stored list. For any other session, it records the starts of UnrecordedLeases, and Tokens is
+// merged into the list, because requests can be concurrent. The merge drops the leases that have
+// ended.
 type RecordStarts struct {
 	Session uint64
 	Tokens  []uint64
@@ -61,7 +62,8 @@ func (c *RecordStarts) apply(m *Machine) Result {
 	return Result{}
 }
 
-// heldTokens returns those of the tokens under which a session holds a lease, in ascending order. It sorts its argument.
+// heldTokens returns those of the tokens under which a session holds a lease, in ascending order.
+// It sorts its argument.
 func (m *Machine) heldTokens(s *session, tokens []uint64) (held []uint64) {
 	slices.Sort(tokens)
 	for i := s.head; i != 0; i = m.tasks.at(i).next {
@@ -73,8 +75,9 @@ func (m *Machine) heldTokens(s *session, tokens []uint64) (held []uint64) {
 	return held
 }
 
-// UnrecordedLeases returns a session's leases whose tasks allow one worker death, and whose starts are not recorded. If a new leader did
-// not know of such a start, the task would run again. It returns nil if the feature level does not allow recording them.
+// UnrecordedLeases returns a session's leases whose tasks allow one worker death, and whose starts
+// are not recorded. If a new leader did not know of such a start, the task would run again. It
+// returns nil if the feature level does not allow recording them.
 func (m *Machine) UnrecordedLeases(session uint64) (leases []LeaseRef) {
 	s, ok := m.sessions.get(session)
 	if !ok || s.oneDeath == 0 || m.level < levelOneDeath {
@@ -90,7 +93,8 @@ func (m *Machine) UnrecordedLeases(session uint64) (leases []LeaseRef) {
 	return leases
 }
 
-// RecordedStarts returns the tokens that RecordStarts has recorded for a session. The caller must not modify them.
+// RecordedStarts returns the tokens that RecordStarts has recorded for a session. The caller must
+// not modify them.
 func (m *Machine) RecordedStarts(session uint64) []uint64 {
 	if s, ok := m.sessions.get(session); ok {
 		return s.started

@@ -32,10 +32,12 @@ type shape struct {
 	priority    uint8
 }
 
-// extra holds the fields that a task needs once it is leased, has a deadline or is a dead letter. Most tasks in a backlog have no extra.
+// extra holds the fields that a task needs once it is leased, has a deadline or is a dead letter.
+// Most tasks in a backlog have no extra.
 type extra struct {
-	// at depends on the state. It is the run time of a scheduled task, the end of a pending task's reservation, the deadline of a running
-	// task, or when a dead letter died. It is 0 if there is no such time.
+	// at depends on the state. It is the run time of a scheduled task, the end of a pending task's
+	// reservation, the deadline of a running task, or when a dead letter died. It is 0 if there is no
+	// such time.
 	at       Time
 	expires  Time   // when it expires unless it has started, or 0
 	ready    Time   // when it last became pending, ignoring requeued leases; 0 means its enqueue time; see also basisReady
@@ -60,7 +62,8 @@ type slab struct {
 	extras pool[extra, *extra]
 	shapes interner[shape]
 	cold   coldUsage
-	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys that its tasks hold.
+	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys
+	// that its tasks hold.
 	shared queueBytes
 }
 
@@ -115,7 +118,8 @@ func (s *slab) reshape(r *record, change func(s *shape)) {
 // extra returns a task's extra for reading. Tasks without one share a zero value.
 func (s *slab) extra(r *record) *extra { return s.extras.at(r.extra) }
 
-// extend returns a task's extra for writing, allocating it if necessary. The task keeps the extra until the task leaves memory.
+// extend returns a task's extra for writing, allocating it if necessary. The task keeps the extra
+// until the task leaves memory.
 func (s *slab) extend(r *record) *extra {
 	if r.extra == 0 {
 		r.extra, _ = s.extras.alloc()
@@ -162,7 +166,8 @@ func (m *Machine) keysOf(r *record) *internedKeys { return m.dispatchKeys.at(m.t
 const (
 	// flagOnDisk means that the task is in the state file or in a pending checkpoint.
 	flagOnDisk = 1 << iota
-	// flagPayloadOnDisk means that the task's current payload is in the state file or in a pending checkpoint.
+	// flagPayloadOnDisk means that the task's current payload is in the state file or in a pending
+	// checkpoint.
 	flagPayloadOnDisk
 	// flagUnique means that the task holds its unique key.
 	flagUnique
@@ -182,7 +187,8 @@ const (
 	flagJoined
 	// flagOrdered means that the task runs in enqueue order within its singleton key.
 	flagOrdered
-	// flagHoldsKey means that the task is ordered and has started, so it holds its singleton key until it ends.
+	// flagHoldsKey means that the task is ordered and has started, so it holds its singleton key
+	// until it ends.
 	flagHoldsKey
 	// flagErrors means that the task has recorded errors.
 	flagErrors

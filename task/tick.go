@@ -5,9 +5,10 @@ func (*Tick) level() uint32     { return BaseLevel }
 func (*Tick) creates() creation { return creation{} }
 func (*Tick) needs(*needWalk)   {}
 
-// apply performs the work that is due, in this order: dependents of ended parents, abandoned children, task timers, purges, queued schedule
-// ticks, workflow and batch cancellations, callbacks and expiries. It makes at most maxTransitions transitions. If work remains, another
-// Tick is due immediately.
+// apply performs the work that is due, in this order: dependents of ended parents, abandoned
+// children, task timers, purges, queued schedule ticks, workflow and batch cancellations, callbacks
+// and expiries. It makes at most maxTransitions transitions. If work remains, another Tick is due
+// immediately.
 func (*Tick) apply(m *Machine) Result {
 	if m.suspended() {
 		return Result{}
@@ -77,8 +78,8 @@ func (m *Machine) expireTask(s slot, r *record) State {
 	return DeadLetter
 }
 
-// NextTimer returns the state time at which the next Tick is due, which may be in the past. It returns false if no Tick is needed, as while
-// the cluster is suspended.
+// NextTimer returns the state time at which the next Tick is due, which may be in the past. It
+// returns false if no Tick is needed, as while the cluster is suspended.
 func (m *Machine) NextTimer() (Time, bool) {
 	if m.suspended() || m.RewindingTime() {
 		return 0, false
@@ -102,7 +103,8 @@ func (m *Machine) NextTimer() (Time, bool) {
 	return next, found
 }
 
-// timerArity is the number of children per node of the timer heap. Four keep siblings in one cache line.
+// timerArity is the number of children per node of the timer heap. Four keep siblings in one cache
+// line.
 const timerArity = 4
 
 type timer struct {
@@ -111,9 +113,10 @@ type timer struct {
 	extra slot // slot of the task's extra, which records the timer's position
 }
 
-// timers is a heap with the next deadline of each task that has one, such as its run time, timeout or expiry. It is ordered by (at, ID),
-// which is the same on every member. It does not use the generic indexed heap because it is the hottest heap: its entries store their time
-// inline, and it makes no calls through a heapOrder.
+// timers is a heap with the next deadline of each task that has one, such as its run time, timeout
+// or expiry. It is ordered by (at, ID), which is the same on every member. It does not use the
+// generic indexed heap because it is the hottest heap: its entries store their time inline, and it
+// makes no calls through a heapOrder.
 type timers struct {
 	heap  series[timer]
 	tasks *slab

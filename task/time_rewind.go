@@ -6,16 +6,19 @@ import (
 	"slices"
 )
 
-// RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime commands then correct the stored times.
-// Until the last of them, the state time stands still and all other commands are refused with TimeRewinding. No record is therefore written
-// with the new time while others still have the old one. See ADR 23.
+// RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime
+// commands then correct the stored times. Until the last of them, the state time stands still and
+// all other commands are refused with TimeRewinding. No record is therefore written with the new
+// time while others still have the old one. See ADR 23.
 //
 // The code is WrongState unless the state time is later than To.
 type RewindTime struct{ To Time }
 
-// StepRewindTime corrects the times of a bounded number of records. The code is WrongState if no rewind is in progress.
+// StepRewindTime corrects the times of a bounded number of records. The code is WrongState if no
+// rewind is in progress.
 type StepRewindTime struct {
-	// Ticks has the first tick after the new time for each of the schedules that Machine.TimeRewind returned.
+	// Ticks has the first tick after the new time for each of the schedules that Machine.TimeRewind
+	// returned.
 	Ticks []FirstTick
 }
 
@@ -48,17 +51,20 @@ func (c *StepRewindTime) decode(r *reader) {
 	}
 }
 
-// StepsRewindTime reports whether a log entry contains a StepRewindTime. Its timestamp may be earlier than those of the entries before it.
+// StepsRewindTime reports whether a log entry contains a StepRewindTime. Its timestamp may be
+// earlier than those of the entries before it.
 func StepsRewindTime(entry []byte) bool {
 	_, cs, err := readEntry(entry, nil)
 	return err == nil && slices.ContainsFunc(cs, func(c Command) bool { return c.opcode() == opStepRewindTime })
 }
 
-// rewindPhase is the kind of record that a rewind is correcting. The numbers are part of the state file's format.
+// rewindPhase is the kind of record that a rewind is correcting. The numbers are part of the state
+// file's format.
 type rewindPhase uint8
 
-// The phases, in order. Queues precede tasks, because correcting a task's unique window extends queue.keysUntil. They also precede
-// schedules, which need the timeRewind.began that the queues' histories provide.
+// The phases, in order. Queues precede tasks, because correcting a task's unique window extends
+// queue.keysUntil. They also precede schedules, which need the timeRewind.began that the queues'
+// histories provide.
 const (
 	notRewinding rewindPhase = iota
 	rewindQueues
@@ -115,7 +121,8 @@ func (w *timeRewind) read(r *reader) {
 // RewindingTime reports whether a rewind is in progress.
 func (m *Machine) RewindingTime() bool { return m.timeRewind.phase != notRewinding }
 
-// TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the next step needs a FirstTick.
+// TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the
+// next step needs a FirstTick.
 func (m *Machine) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
 	w := &m.timeRewind
 	if w.phase != rewindSchedules {
@@ -157,7 +164,8 @@ func (c *RewindTime) apply(m *Machine) Result {
 	if i := slices.IndexFunc(m.audit.entries, func(e auditEntry) bool { return e.at > s.to }); i >= 0 {
 		m.timeRewind.began = min(jump, m.audit.entries[i].at)
 	}
-	// Request IDs that expired under the wrong time are gone, so a retry from that period must still fail as possibly forgotten.
+	// Request IDs that expired under the wrong time are gone, so a retry from that period must still
+	// fail as possibly forgotten.
 	m.requests.evictedUntil = max(s.past(m.requests.evictedUntil), min(m.now-requestTTL, s.to))
 	m.suspension.Since = s.past(m.suspension.Since)
 	m.expiry.rewind(s.to)
@@ -190,12 +198,15 @@ func (c *StepRewindTime) apply(m *Machine) Result {
 	return Result{}
 }
 
-// rewinder corrects the times of one kind of record during a phase. It has either step, or keys and record.
+// rewinder corrects the times of one kind of record during a phase. It has either step, or keys and
+// record.
 type rewinder struct {
 	phase rewindPhase
-	// step corrects records within the budget, and reports whether it has reached the last one. No other kind shares its phase.
+	// step corrects records within the budget, and reports whether it has reached the last one. No
+	// other kind shares its phase.
 	step func(m *Machine, c *StepRewindTime) bool
-	// keys lists the records to correct, and record corrects one of them. The kinds that share a phase must not have a key in common.
+	// keys lists the records to correct, and record corrects one of them. The kinds that share a
+	// phase must not have a key in common.
 	keys   func(m *Machine) []uniqueKey
 	record func(m *Machine, key uniqueKey)
 }
@@ -214,7 +225,8 @@ func rewindByID[K ~uint64, V any](phase rewindPhase, table func(*Machine) map[K]
 	}
 }
 
-// stepRewindPhase corrects records of the current phase within the budget, and reports whether the phase is complete.
+// stepRewindPhase corrects records of the current phase within the budget, and reports whether the
+// phase is complete.
 func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
 	w := &m.timeRewind
 	for i := range recordKinds {
@@ -233,7 +245,8 @@ func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
 	return len(w.keys) == 0
 }
 
-// remaining returns the records that the current phase has yet to correct, by ascending key, which is the same order on every member.
+// remaining returns the records that the current phase has yet to correct, by ascending key, which
+// is the same order on every member.
 func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
 	for i := range recordKinds {
 		if r := &recordKinds[i].rewind; r.phase == w.phase {
@@ -248,8 +261,8 @@ func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
 	return records
 }
 
-// endTimeRewind ends a rewind whose last step was in the current entry. Leases were refused during the rewind, so it announces every queue
-// that has pending tasks.
+// endTimeRewind ends a rewind whose last step was in the current entry. Leases were refused during
+// the rewind, so it announces every queue that has pending tasks.
 func (m *Machine) endTimeRewind() {
 	if m.timeRewind.phase != rewindDone {
 		return

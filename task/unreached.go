@@ -3,15 +3,17 @@ package task
 // maxUnreachedText is how much of the reason is kept, in bytes.
 const maxUnreachedText = 128
 
-// Unreached describes consecutive leases in which a worker could not pass a task to its handler, for example because an HTTP endpoint
-// responded with 503. Such leases use no attempt, so nothing else distinguishes them from a handler's own snooze. The health of a
-// schedule or queue depends on them, and a worker uses their duration to stop postponing a task.
+// Unreached describes consecutive leases in which a worker could not pass a task to its handler,
+// for example because an HTTP endpoint responded with 503. Such leases use no attempt, so nothing
+// else distinguishes them from a handler's own snooze. The health of a schedule or queue depends on
+// them, and a worker uses their duration to stop postponing a task.
 type Unreached struct {
 	Since  Time   // when the first of the leases ended; 0 if there is none
 	Reason string // of the last lease
 }
 
-// noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the reason.
+// noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the
+// reason.
 func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
 	if o.Kind == OutcomeUnstarted {
 		return

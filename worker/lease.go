@@ -20,8 +20,8 @@ const (
 	leaseGone                      // revoked or lost; a handler may still be running
 )
 
-// lease is an entry of the leaseTable, whose mutex guards every field except task. The handler owns task and may modify it at any time, so
-// the worker reads from given instead.
+// lease is an entry of the leaseTable, whose mutex guards every field except task. The handler owns
+// task and may modify it at any time, so the worker reads from given instead.
 type lease struct {
 	task     RawTask
 	given    *rowlockv1.LeasedTask // the task as received; its scalar fields never change
@@ -40,7 +40,8 @@ type lease struct {
 	givenUp   bool                    // its context was cancelled because the session TTL passed without a response from the servers
 	ran       atomic.Bool             // the handler has been called
 
-	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler need not wait. take sets it once.
+	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler
+	// need not wait. take sets it once.
 	confirmed   chan struct{}
 	unconfirmed bool // confirmed is still open
 	stuck       bool // the handler ignores its timeout, and its goroutine has been replaced
@@ -113,8 +114,9 @@ func (l *lease) held() *rowlockv1.HeldLease {
 	return &rowlockv1.HeldLease{TaskId: l.given.GetId(), Token: l.given.GetToken(), Started: l.state == leaseRunning || l.ran.Load()}
 }
 
-// leaseDigest returns a lease's contribution to the digest that heartbeats carry. It applies the 64-bit finalizer of MurmurHash3 (fmix64;
-// Austin Appleby, 2011) to the token, and must match task.LeaseDigest on the servers.
+// leaseDigest returns a lease's contribution to the digest that heartbeats carry. It applies the
+// 64-bit finalizer of MurmurHash3 (fmix64; Austin Appleby, 2011) to the token, and must match
+// task.LeaseDigest on the servers.
 func leaseDigest(token uint64) uint64 {
 	x := token
 	x ^= x >> 33

@@ -15,13 +15,15 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// leaseTable holds each of a worker's leases from its arrival until its outcome is acknowledged or the servers revoke it. Handlers take
-// tasks from the table and store outcomes in it. The link receives the tasks and sends the outcomes.
+// leaseTable holds each of a worker's leases from its arrival until its outcome is acknowledged or
+// the servers revoke it. Handlers take tasks from the table and store outcomes in it. The link
+// receives the tasks and sends the outcomes.
 //
 // Invariants:
 //   - digest is the XOR of leaseDigest over leases.
 //   - A lease in queue is in state leaseQueued, unless it has since been released or lost.
-//   - A lease that is lost while running is removed from leases, but counts as stray until its handler returns.
+//   - A lease that is lost while running is removed from leases, but counts as stray until its
+//     handler returns.
 type leaseTable struct {
 	logger *slog.Logger
 	wake   chan<- struct{} // wakes the link's sender; never blocks
@@ -56,7 +58,8 @@ type leaseTable struct {
 	disconnected bool      // the worker will not connect again
 	change       sync.Cond // signalled when a lease or handler ends, if draining or watched is set
 
-	// pendingLogs holds log calls that run after mu is released, because the log handler is the program's code.
+	// pendingLogs holds log calls that run after mu is released, because the log handler is the
+	// program's code.
 	pendingLogs []func()
 }
 
@@ -90,7 +93,8 @@ func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
 	return lt
 }
 
-// logLater queues a log call to run after mu is released. The caller must hold mu and release it with unlock.
+// logLater queues a log call to run after mu is released. The caller must hold mu and release it
+// with unlock.
 func (lt *leaseTable) logLater(line func()) { lt.pendingLogs = append(lt.pendingLogs, line) }
 
 // unlock releases mu and then runs the queued log calls.
@@ -152,9 +156,10 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	}
 }
 
-// reclaim reports whether a new lease could be confused with an earlier one that has the same token, and treats the earlier one as lost.
-// A cluster that starts from copied directories issues tokens again. The caller holds mu, and must release the new lease, so that its task
-// returns with another token.
+// reclaim reports whether a new lease could be confused with an earlier one that has the same
+// token, and treats the earlier one as lost. A cluster that starts from copied directories issues
+// tokens again. The caller holds mu, and must release the new lease, so that its task returns with
+// another token.
 func (lt *leaseTable) reclaim(p *rowlockv1.LeasedTask) bool {
 	earlier := lt.leases[p.GetToken()]
 	switch {
@@ -171,7 +176,8 @@ func (lt *leaseTable) reclaim(p *rowlockv1.LeasedTask) bool {
 	return true
 }
 
-// take waits for a task to run. It returns nil if the table is closed. cancel must cancel the context that the handler will use.
+// take waits for a task to run. It returns nil if the table is closed. cancel must cancel the
+// context that the handler will use.
 func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
@@ -218,7 +224,8 @@ func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
 	}
 }
 
-// begin counts a starting task towards Config.MaxTasks, and drains the worker when the limit is reached. The caller holds mu.
+// begin counts a starting task towards Config.MaxTasks, and drains the worker when the limit is
+// reached. The caller holds mu.
 func (lt *leaseTable) begin() {
 	if lt.remaining < 0 {
 		return
@@ -294,7 +301,8 @@ func (lt *leaseTable) settle(l *lease, o Outcome) {
 	lt.out.outcomes = append(lt.out.outcomes, l)
 }
 
-// releaseUnstarted releases a lease whose handler has not been called, and never will be. The caller holds mu.
+// releaseUnstarted releases a lease whose handler has not been called, and never will be. The
+// caller holds mu.
 func (lt *leaseTable) releaseUnstarted(l *lease) {
 	lt.settle(l, Outcome{Kind: Released})
 	l.outcome.Unstarted = l.canUndo()
@@ -337,8 +345,8 @@ func (lt *leaseTable) acknowledge(tokens []uint64) {
 	lt.changed()
 }
 
-// refuse handles outcomes that the servers rejected. It resends an outcome after a transient error, replaces an invalid outcome, and
-// otherwise drops the lease.
+// refuse handles outcomes that the servers rejected. It resends an outcome after a transient error,
+// replaces an invalid outcome, and otherwise drops the lease.
 func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
 	lt.mu.Lock()
 	defer lt.unlock()
@@ -380,8 +388,8 @@ type statusError string
 
 func (e statusError) Error() string { return string(e) }
 
-// revoke handles leases that the servers have ended. It ignores a lease that already has an outcome, because the outcome gets its own
-// response.
+// revoke handles leases that the servers have ended. It ignores a lease that already has an
+// outcome, because the outcome gets its own response.
 func (lt *leaseTable) revoke(revocations []*rowlockv1.Revocation) {
 	lt.mu.Lock()
 	defer lt.unlock()
@@ -452,8 +460,8 @@ func (lt *leaseTable) sorted() []*lease {
 	return all
 }
 
-// stop asks handlers to return. Their leases last until they do, so that a task that is waiting for them cannot start early. Tasks that
-// have not started are released.
+// stop asks handlers to return. Their leases last until they do, so that a task that is waiting for
+// them cannot start early. Tasks that have not started are released.
 func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	if len(requests) == 0 {
 		return

@@ -23,7 +23,8 @@ func (l *lease) LogStepFailure(step string, attempt int, message string, last bo
 	l.table.taskLogger(l, message).Warn("a step failed", "step", step, "step_attempt", attempt, "for_good", last)
 }
 
-// journalCodec handles an undecodable journal value in the same way as coder handles an undecodable payload.
+// journalCodec handles an undecodable journal value in the same way as coder handles an undecodable
+// payload.
 type journalCodec struct {
 	*coder
 	task *RawTask

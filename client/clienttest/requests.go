@@ -18,8 +18,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// accepted lists the requests that a Memory supports, the messages inside them, and their fields. Anything else is refused, so that a new
-// option is never ignored silently. A Memory runs no tasks, so the options that control attempts and dispatch are only stored.
+// accepted lists the requests that a Memory supports, the messages inside them, and their fields.
+// Anything else is refused, so that a new option is never ignored silently. A Memory runs no tasks,
+// so the options that control attempts and dispatch are only stored.
 var accepted = map[protoreflect.Name]string{
 	"OpenProducerRequest": "name",
 	"EnqueueRequest":      "tasks producer_id sequence acked_below request_id first_sent_at",
@@ -54,7 +55,8 @@ func screen(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler gr
 	return handler(ctx, req)
 }
 
-// refusedField returns the name of a field that is set in m, or in a message inside it, and is not accepted. It returns "" if there is none.
+// refusedField returns the name of a field that is set in m, or in a message inside it, and is not
+// accepted. It returns "" if there is none.
 func refusedField(m protoreflect.Message) (name protoreflect.Name) {
 	fields, listed := accepted[m.Descriptor().Name()]
 	if !listed {

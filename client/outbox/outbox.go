@@ -1,6 +1,7 @@
-// Package outbox enqueues tasks as part of a PostgreSQL or SQLite transaction. A program inserts tasks into an outbox table along with its
-// own rows, and a relay moves them to their queues: package [github.com/rowlock/rowlock/client/outbox/relay] in the program, or
-// 'rowlock outbox' for PostgreSQL. The tasks exist if and only if the transaction commits:
+// Package outbox enqueues tasks as part of a PostgreSQL or SQLite transaction. A program inserts
+// tasks into an outbox table along with its own rows, and a relay moves them to their queues:
+// package [github.com/rowlock/rowlock/client/outbox/relay] in the program, or 'rowlock outbox' for
+// PostgreSQL. The tasks exist if and only if the transaction commits:
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	...
@@ -10,8 +11,8 @@
 //	...
 //	err = tx.Commit()
 //
-// For SQLite, call the methods of [SQLite] instead. Schema returns the SQL that creates the table. To use a library other than
-// database/sql, execute the SQL that Statement returns.
+// For SQLite, call the methods of [SQLite] instead. Schema returns the SQL that creates the table.
+// To use a library other than database/sql, execute the SQL that Statement returns.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 package outbox
@@ -52,8 +53,9 @@ type Tx interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// Enqueue inserts a task into the Default table. The relay enqueues it shortly after the transaction commits, and Delay and TTL count from
-// then. If the servers would refuse the task as invalid, nothing is inserted, and the error matches [client.ErrInvalid].
+// Enqueue inserts a task into the Default table. The relay enqueues it shortly after the
+// transaction commits, and Delay and TTL count from then. If the servers would refuse the task as
+// invalid, nothing is inserted, and the error matches [client.ErrInvalid].
 func Enqueue(ctx context.Context, tx Tx, args client.Args, options ...client.Option) error {
 	return Default.Enqueue(ctx, tx, args, options...)
 }

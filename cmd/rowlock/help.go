@@ -8,8 +8,9 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// commonFlags names the flags that --help shows for the commands that have many. For any other command, it shows the command's own flags,
-// but not those for logs and credentials. 'rowlock help COMMAND' shows all flags.
+// commonFlags names the flags that --help shows for the commands that have many. For any other
+// command, it shows the command's own flags, but not those for logs and credentials. 'rowlock help
+// COMMAND' shows all flags.
 var commonFlags = map[string]string{
 	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues raft-addr",
 	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config data-dir http-addr join node-id raft-addr " +
@@ -38,8 +39,8 @@ var commonFlags = map[string]string{
 	"rowlock backup restore": "advertise-raft data-dir dry-run from identity member node-id output to-time verify-key yes",
 }
 
-// configureHelp makes --help show the common flags, and 'rowlock help' all flags. It also adds examples to cobra's help and completion
-// commands.
+// configureHelp makes --help show the common flags, and 'rowlock help' all flags. It also adds
+// examples to cobra's help and completion commands.
 func configureHelp(p *cli.Program, root *cobra.Command) {
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		p.PrintShortHelp(cmd, strings.Fields(commonFlags[cmd.CommandPath()]))

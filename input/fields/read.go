@@ -43,9 +43,11 @@ func valueError(v []byte, problem string) error { return &Error{Value: clip(v), 
 // UnknownError reports an unknown field name.
 type UnknownError struct {
 	Name string
-	// Where is an example of the correct nesting, if the field exists one level deeper. Otherwise it is empty.
+	// Where is an example of the correct nesting, if the field exists one level deeper. Otherwise it
+	// is empty.
 	Where string
-	// Meant is a field with a similar name, or with the same name and a unit suffix. It is empty if there is none.
+	// Meant is a field with a similar name, or with the same name and a unit suffix. It is empty if
+	// there is none.
 	Meant string
 	// Advice, if a caller sets it, replaces Where and Meant in the message.
 	Advice string
@@ -66,7 +68,8 @@ func (e *UnknownError) Error() string {
 	return text
 }
 
-// nestedExample returns a JSON example of where the named field belongs, if a nested message has it. Otherwise it returns "".
+// nestedExample returns a JSON example of where the named field belongs, if a nested message has
+// it. Otherwise it returns "".
 func nestedExample(descriptors protoreflect.FieldDescriptors, name string) string {
 	for i := range descriptors.Len() {
 		holder := descriptors.Get(i)
@@ -100,8 +103,8 @@ func (r Reader) unknown(descriptors protoreflect.FieldDescriptors, name string) 
 	}
 }
 
-// suggest returns the field that an unknown name probably refers to, which is the name followed by "_seconds" or a similarly spelled name.
-// It returns "" if there is none.
+// suggest returns the field that an unknown name probably refers to, which is the name followed by
+// "_seconds" or a similarly spelled name. It returns "" if there is none.
 func (r Reader) suggest(descriptors protoreflect.FieldDescriptors, name string) string {
 	if descriptors.ByName(protoreflect.Name(name+"_seconds")) != nil {
 		return name + "_seconds"
@@ -117,22 +120,26 @@ func (r Reader) suggest(descriptors protoreflect.FieldDescriptors, name string) 
 type Reader struct {
 	// Names maps the format's field names to the API's, where they differ.
 	Names map[string]string
-	// Short maps message names to a string field. A JSON string can be given instead of such a message, and sets that field.
+	// Short maps message names to a string field. A JSON string can be given instead of such a
+	// message, and sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
-	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does not support it.
+	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does
+	// not support it.
 	EmptyLists bool
-	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of rejected.
+	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of
+	// rejected.
 	Ignore func(name string) bool
 	// IgnoreOnlyEmpty limits Ignore to the fields whose value is null or "".
 	IgnoreOnlyEmpty bool
-	// OnZero, if set, is called for each field that the text sets to its default value, and that m therefore reports as unset.
+	// OnZero, if set, is called for each field that the text sets to its default value, and that m
+	// therefore reports as unset.
 	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
 
 	limit Limit // may be nil
 }
 
-// A Limit is called before a message, a list element or a map entry is allocated, with the length that its field is about to have.
-// An error stops the reading.
+// A Limit is called before a message, a list element or a map entry is allocated, with the length
+// that its field is about to have. An error stops the reading.
 type Limit func(field protoreflect.FieldDescriptor, length int) error
 
 // ReadLimited is Read for untrusted input.
@@ -161,8 +168,8 @@ func (r Reader) Read(text []byte, m proto.Message) error {
 	return r.object(trimSpace(text), m.ProtoReflect())
 }
 
-// ReadOver decodes a JSON object into a message that contains defaults. The object's non-null fields replace the defaults, except that map
-// entries are merged.
+// ReadOver decodes a JSON object into a message that contains defaults. The object's non-null
+// fields replace the defaults, except that map entries are merged.
 func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 	m := defaults.ProtoReflect()
 	decoded := m.New().Interface()
@@ -191,7 +198,8 @@ func (r Reader) find(descriptors protoreflect.FieldDescriptors, name string) pro
 	return descriptors.ByJSONName(name)
 }
 
-// Object returns the raw members of a JSON object. It rejects duplicate members and members that are not in names.
+// Object returns the raw members of a JSON object. It rejects duplicate members and members that
+// are not in names.
 func Object(text []byte, names ...string) (map[string][]byte, error) {
 	if err := input.CheckJSON(text); err != nil {
 		return nil, err
@@ -300,7 +308,8 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 	return nil
 }
 
-// setVerbatim stores JSON in a bytes field. null is the JSON value only if no alternative is set. Otherwise it means that the JSON is unset.
+// setVerbatim stores JSON in a bytes field. null is the JSON value only if no alternative is set.
+// Otherwise it means that the JSON is unset.
 func (r Reader) setVerbatim(m protoreflect.Message, field protoreflect.FieldDescriptor, v []byte) error {
 	var other protoreflect.FieldDescriptor
 	if m.Has(field) {
@@ -324,10 +333,12 @@ func (r Reader) isEmptyList(v []byte) bool {
 	return r.EmptyLists && v[0] == '[' && trimSpace(v[1:])[0] == ']'
 }
 
-// jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as payload_json for payload.
+// jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as
+// payload_json for payload.
 const jsonSuffix = "_json"
 
-// BytesFor returns the bytes field that stores the text of a field such as payload_json, or nil for any other field.
+// BytesFor returns the bytes field that stores the text of a field such as payload_json, or nil for
+// any other field.
 func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 	name, twin := strings.CutSuffix(string(field.Name()), jsonSuffix)
 	if !twin || !isValue(field) {
@@ -336,7 +347,8 @@ func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 	return field.ContainingMessage().Fields().ByName(protoreflect.Name(name))
 }
 
-// conflictError returns the error for a field that is given both as bytes and as JSON. It uses the format's field names.
+// conflictError returns the error for a field that is given both as bytes and as JSON. It uses the
+// format's field names.
 func (r Reader) conflictError(field string) error {
 	names := []string{field, field + jsonSuffix}
 	for own, name := range r.Names {
@@ -526,7 +538,8 @@ func whole(field protoreflect.FieldDescriptor, text string) (none protoreflect.V
 	return protoreflect.ValueOfInt64(n), rangeError(err)
 }
 
-// rangeError describes an integer that does not fit its type. It omits the type's bounds, because most fields allow a smaller range.
+// rangeError describes an integer that does not fit its type. It omits the type's bounds, because
+// most fields allow a smaller range.
 func rangeError(err error) error {
 	switch {
 	case err == nil:

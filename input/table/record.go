@@ -31,8 +31,9 @@ func blank(cell string) bool { return input.Trim(cell) == "" }
 
 // scanner splits text into records as in RFC 4180, with any line end.
 //
-// encoding/csv does not fit: it has no CR line ends or size limit, changes CRLF inside values, and accepts the quote in 5" disk only in a
-// mode that also lets an unclosed quote swallow the following rows.
+// encoding/csv does not fit: it has no CR line ends or size limit, changes CRLF inside values, and
+// accepts the quote in 5" disk only in a mode that also lets an unclosed quote swallow the
+// following rows.
 type scanner struct {
 	in        *bufio.Reader
 	delimiter byte

@@ -18,41 +18,46 @@ import (
 )
 
 const (
-	// pollInterval is how often the schedule checks whether this member is the leader and whether a backup is due.
+	// pollInterval is how often the schedule checks whether this member is the leader and whether a
+	// backup is due.
 	pollInterval = time.Second
 	// retryAfter is the delay after a failure. Schedule.Every is used instead if it is shorter.
 	retryAfter = 5 * time.Minute
-	// refreshInterval is how often the destination is listed again, because another process may have verified a backup.
+	// refreshInterval is how often the destination is listed again, because another process may have
+	// verified a backup.
 	refreshInterval = time.Hour
 )
 
-// Schedule backs up a cluster while this member is its leader. It determines whether a backup is due from the contents of the destination,
-// so a leader change neither repeats nor skips a backup.
+// Schedule backs up a cluster while this member is its leader. It determines whether a backup is
+// due from the contents of the destination, so a leader change neither repeats nor skips a backup.
 type Schedule struct {
 	Source    Source
 	To        bucket.Bucket
 	ClusterID func() string
-	// SameHistory returns raftfsm.ErrOtherHistory if the destination belongs to a different history with the same cluster ID, such as the
-	// cluster from which this one was copied. The schedule then writes and removes nothing there. It may be nil, which skips the check.
+	// SameHistory returns raftfsm.ErrOtherHistory if the destination belongs to a different history
+	// with the same cluster ID, such as the cluster from which this one was copied. The schedule then
+	// writes and removes nothing there. It may be nil, which skips the check.
 	SameHistory func(ctx context.Context, b bucket.Bucket, keys archive.Keys) error
 	// Admit is like raftfsm.ArchiveConfig.Admit. It may be nil.
 	Admit func(ctx context.Context, cluster string, record bool) error
 	// Leads reports whether this member is the leader and the cluster is not suspended.
 	Leads func() bool
-	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may be nil.
+	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may
+	// be nil.
 	Unused  func() bool
 	Every   time.Duration
 	Policy  Policy // the zero value disables pruning
 	Archive archive.Options
-	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies only that an encrypted backup was
-	// stored intact.
+	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies
+	// only that an encrypted backup was stored intact.
 	Keys    archive.Keys
 	TempDir string
-	// Log is set if the servers archive the log at the same destination. The log is then also verified after each backup. LogEncrypted is
-	// set if the servers encrypt it.
+	// Log is set if the servers archive the log at the same destination. The log is then also
+	// verified after each backup. LogEncrypted is set if the servers encrypt it.
 	Log, LogEncrypted bool
-	// LogStarting reports whether the archiver has yet to find or save the full backup from which its log starts. The schedule waits for
-	// that, because an earlier backup would be followed by a gap. It may be nil.
+	// LogStarting reports whether the archiver has yet to find or save the full backup from which its
+	// log starts. The schedule waits for that, because an earlier backup would be followed by a gap.
+	// It may be nil.
 	LogStarting func() bool
 	// Pace throttles test restores and test replays. It may be nil.
 	Pace *disk.Pacer
@@ -150,8 +155,9 @@ func (s *Schedule) step(ctx context.Context) {
 	s.notePass(ctx)
 }
 
-// due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that are not due. It never prunes before both
-// verifications have finished. On failure, it returns the name of the failed step.
+// due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that
+// are not due. It never prunes before both verifications have finished. On failure, it returns the
+// name of the failed step.
 func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err error) {
 	if age := now.Sub(s.last); s.last.IsZero() || age < -s.Every || age >= s.Every { // a time far in the future is a clock error
 		if err := s.checkHistory(ctx); err != nil {
@@ -195,8 +201,8 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 	return "", nil
 }
 
-// whileLeading returns a context that is cancelled when this member loses leadership, so that it does not duplicate the next leader's
-// backup.
+// whileLeading returns a context that is cancelled when this member loses leadership, so that it
+// does not duplicate the next leader's backup.
 func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -221,7 +227,8 @@ func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 
 var errLeadershipLost = errors.New("this member is no longer the leader")
 
-// fail records and logs a failure. An error caused by shutdown or loss of leadership does not count as a failure.
+// fail records and logs a failure. An error caused by shutdown or loss of leadership does not count
+// as a failure.
 func (s *Schedule) fail(ctx context.Context, step string, err error) {
 	s.failed = s.Now()
 	if ctx.Err() != nil {
@@ -239,7 +246,8 @@ func (s *Schedule) fail(ctx context.Context, step string, err error) {
 	s.Logger.Error("the scheduled backup failed; retrying", at...)
 }
 
-// checkHistory returns an error unless the destination belongs to this cluster's history and admits this member's keys.
+// checkHistory returns an error unless the destination belongs to this cluster's history and admits
+// this member's keys.
 func (s *Schedule) checkHistory(ctx context.Context) error {
 	if s.SameHistory == nil {
 		return nil
@@ -274,7 +282,8 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	return nil
 }
 
-// warnOfUnreadable logs the newest archives that cannot be read or verified. There can be thousands in cold storage.
+// warnOfUnreadable logs the newest archives that cannot be read or verified. There can be thousands
+// in cold storage.
 func (s *Schedule) warnOfUnreadable(list []Entry) {
 	left := 10
 	for i := len(list) - 1; i >= 0 && left > 0; i-- {
@@ -319,8 +328,8 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 	return err
 }
 
-// record updates the schedule's state and metrics from the newest good and the newest verified backup in list. If the newest has other
-// keys than this member's, a backup is due at once.
+// record updates the schedule's state and metrics from the newest good and the newest verified
+// backup in list. If the newest has other keys than this member's, a backup is due at once.
 func (s *Schedule) record(list []Entry) {
 	var good, verified *Entry
 	unverifiable := 0
@@ -381,13 +390,14 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	return nil
 }
 
-// storedOnly reports whether backups are encrypted and this member cannot decrypt them. It can then verify only that they were stored
-// intact.
+// storedOnly reports whether backups are encrypted and this member cannot decrypt them. It can then
+// verify only that they were stored intact.
 func (s *Schedule) storedOnly() bool {
 	return len(s.Archive.Recipients) > 0 && len(s.Keys.Identities) == 0
 }
 
-// verifyBackup test-restores a saved backup and marks it as verified. Without a decryption key, it checks only the stored bytes.
+// verifyBackup test-restores a saved backup and marks it as verified. Without a decryption key, it
+// checks only the stored bytes.
 func (s *Schedule) verifyBackup(ctx context.Context, name string, m archive.Manifest) error {
 	if s.storedOnly() {
 		return VerifyStored(ctx, s.To, name, m, s.Pace)

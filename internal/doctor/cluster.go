@@ -18,7 +18,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// findMembers fetches the member list from the leader, and examines the members that are not in d.Addrs.
+// findMembers fetches the member list from the leader, and examines the members that are not in
+// d.Addrs.
 func (d *Doctor) findMembers(ctx context.Context) {
 	if len(d.members) == 0 {
 		if !d.explained {
@@ -71,11 +72,12 @@ func (d *Doctor) findMembers(ctx context.Context) {
 	d.listing = list
 }
 
-// settleTimeout is how long a new leader may take to report its members as healthy. settleInterval is the polling interval.
+// settleTimeout is how long a new leader may take to report its members as healthy. settleInterval
+// is the polling interval.
 const settleTimeout, settleInterval = 2 * time.Second, 250 * time.Millisecond
 
-// listSettled is like listMembers, but retries for up to settleTimeout while a member that responded recently is reported as unhealthy,
-// because the leader may have just been elected.
+// listSettled is like listMembers, but retries for up to settleTimeout while a member that
+// responded recently is reported as unhealthy, because the leader may have just been elected.
 func (d *Doctor) listSettled(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
 	unhealthy := func(m *rowlockv1.MemberState) bool {
 		return !m.GetHealthy() && m.GetSilentSeconds() < settleTimeout.Seconds()
@@ -129,14 +131,16 @@ func (d *Doctor) memberByID(id string) *member {
 	return d.findMember(func(m *member) bool { return m.status.GetNodeId() == id })
 }
 
-// ledMember returns a member that knows a leader, or nil. A server that may have started a second cluster is the last choice.
+// ledMember returns a member that knows a leader, or nil. A server that may have started a second
+// cluster is the last choice.
 func (d *Doctor) ledMember() *member {
 	led := func(m *member) bool { return m.status.GetLeaderId() != "" }
 	original := func(m *member) bool { return led(m) && !m.mayBeSecondCluster() }
 	return cmp.Or(d.findMember(original), d.findMember(led))
 }
 
-// compare checks that the members agree on the cluster, the leader and the version, and checks the quorum and the clocks.
+// compare checks that the members agree on the cluster, the leader and the version, and checks the
+// quorum and the clocks.
 func (d *Doctor) compare() {
 	if len(d.members) == 0 {
 		return
@@ -172,7 +176,8 @@ func (d *Doctor) compare() {
 	d.checkClockSpread()
 }
 
-// checkSuspended reports a cluster that has not been resumed after a restore, according to the member with the newest state.
+// checkSuspended reports a cluster that has not been resumed after a restore, according to the
+// member with the newest state.
 func (d *Doctor) checkSuspended() {
 	newest := slices.MaxFunc(d.members, func(a, b *member) int { return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex()) })
 	if since := newest.status.GetSuspendedSince(); since != nil {
@@ -231,8 +236,8 @@ func distinct(list []string) []string {
 	return slices.Compact(list)
 }
 
-// diagnoseNoLeader reports why the cluster has no leader. It collects the voters that the responding members know, and checks which of them
-// are reachable at their recorded Raft addresses.
+// diagnoseNoLeader reports why the cluster has no leader. It collects the voters that the
+// responding members know, and checks which of them are reachable at their recorded Raft addresses.
 func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	d.explained = true
 	voters := map[string]*rowlockv1.Member{} // by node ID

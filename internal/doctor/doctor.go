@@ -37,11 +37,13 @@ type Doctor struct {
 	Files []string
 	// Certificates are local PEM files whose expiry is checked.
 	Certificates []string
-	// ClientOnly skips the checks of the Raft and HTTP ports, which may be reachable only from the members' own network.
+	// ClientOnly skips the checks of the Raft and HTTP ports, which may be reachable only from the
+	// members' own network.
 	ClientOnly bool
 	// Search lists local files, directories and glob patterns to search for world-readable secrets.
 	Search []string
-	// Timeout limits a DNS lookup, a connection attempt or a simple request. A value below 3 s means 3 s.
+	// Timeout limits a DNS lookup, a connection attempt or a simple request. A value below 3 s means
+	// 3 s.
 	Timeout time.Duration
 	Now     func() time.Time
 
@@ -121,8 +123,9 @@ func span(d time.Duration) string {
 	return render.Span(d)
 }
 
-// withPort returns a dialable form of an address that a member reports for itself. If the host is empty or a wildcard such as 0.0.0.0, it
-// is replaced with the host of reached, the address at which the member was contacted.
+// withPort returns a dialable form of an address that a member reports for itself. If the host is
+// empty or a wildcard such as 0.0.0.0, it is replaced with the host of reached, the address at
+// which the member was contacted.
 func withPort(addr, reached string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -149,7 +152,8 @@ const (
 	Unknown Grade = "unknown" // could not be checked, with no sign of a problem
 )
 
-// gradeBy grades a value that is worse when it is higher. It returns fix only if the grade is not Good.
+// gradeBy grades a value that is worse when it is higher. It returns fix only if the grade is not
+// Good.
 func gradeBy[T cmp.Ordered](value, warning, bad T, fix string) (Grade, string) {
 	switch {
 	case value > bad:

@@ -15,11 +15,12 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// maxNamed is how many unhealthy schedules, queues with one verdict, and quarantined tasks get a finding of their own.
+// maxNamed is how many unhealthy schedules, queues with one verdict, and quarantined tasks get a
+// finding of their own.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts, expiring tokens and quarantined
-// tasks. It needs only the API port.
+// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts,
+// expiring tokens and quarantined tasks. It needs only the API port.
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	if led := d.ledMember(); led != nil {
@@ -84,8 +85,9 @@ func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth)
 	}
 }
 
-// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works. It also names healthy schedules whose
-// latest ticks created no run, for an operator who wonders why.
+// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works.
+// It also names healthy schedules whose latest ticks created no run, for an operator who wonders
+// why.
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
 	skipping, paused := 0, 0
@@ -121,8 +123,8 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	return nil
 }
 
-// unhealthySchedules chooses the schedules that get a finding of their own. Queues take turns, so that an outage of one queue's schedules
-// does not hide a failure in another queue.
+// unhealthySchedules chooses the schedules that get a finding of their own. Queues take turns, so
+// that an outage of one queue's schedules does not hide a failure in another queue.
 type unhealthySchedules struct {
 	total   int
 	byQueue map[string]int
@@ -161,7 +163,8 @@ func (u *unhealthySchedules) report(d *Doctor) {
 	}
 }
 
-// queues reports the unhealthy queues. They are warnings, because the cluster itself works, and workers may be scaled to zero on purpose.
+// queues reports the unhealthy queues. They are warnings, because the cluster itself works, and
+// workers may be scaled to zero on purpose.
 func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 	found := map[string]int{} // by verdict, so that queues without workers leave room for the stuck ones
 	var warnings queueWarnings
@@ -186,7 +189,8 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 	return err
 }
 
-// quarantined names the tasks that became dead letters because their workers died or reported no outcome.
+// quarantined names the tasks that became dead letters because their workers died or reported no
+// outcome.
 func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
 	const where = `reason == "poison"`
 	request := &rowlockv1.ListTasksRequest{
@@ -227,7 +231,8 @@ func eachQueue(ctx context.Context, conn *grpc.ClientConn, stale bool, visit fun
 	}
 }
 
-// alerts reports the alerts that cannot be delivered. Only admins may list alerts, and a client is not expected to be one.
+// alerts reports the alerts that cannot be delivered. Only admins may list alerts, and a client is
+// not expected to be one.
 func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
 	list, err := rowlockv1.NewAlertServiceClient(conn).ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
 	if d.ClientOnly && status.Code(err) == codes.PermissionDenied {

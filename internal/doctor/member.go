@@ -15,16 +15,19 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// clockWarning and clockBad are the thresholds for a member's clock offset from this machine or from another member.
+// clockWarning and clockBad are the thresholds for a member's clock offset from this machine or
+// from another member.
 const clockWarning, clockBad = 500 * time.Millisecond, 5 * time.Second
 
-// isFormingMessage reports whether text is the response of a server that has not joined a cluster yet. Older versions say "group".
+// isFormingMessage reports whether text is the response of a server that has not joined a cluster
+// yet. Older versions say "group".
 func isFormingMessage(text string) bool {
 	return strings.Contains(text, "waits for its cluster") || strings.Contains(text, "waits for its group")
 }
 
-// minRoundTrips is the number of requests of which the fastest gives the round-trip time. If all of them are slow, up to maxRoundTrips
-// requests are sent, because this machine may have been briefly busy.
+// minRoundTrips is the number of requests of which the fastest gives the round-trip time. If all of
+// them are slow, up to maxRoundTrips requests are sent, because this machine may have been briefly
+// busy.
 const minRoundTrips, maxRoundTrips = 3, 10
 
 // member is a member that responded.
@@ -104,12 +107,14 @@ func (m *member) wasRemoved() bool {
 	return strings.Contains(m.status.GetDegraded(), "it was removed from the cluster")
 }
 
-// mayBeSecondCluster reports whether a server says that it refuses requests because it may have started a second cluster.
+// mayBeSecondCluster reports whether a server says that it refuses requests because it may have
+// started a second cluster.
 func (m *member) mayBeSecondCluster() bool {
 	return strings.Contains(m.status.GetDegraded(), "members of another cluster keep dialing it")
 }
 
-// health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the member can be examined further.
+// health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the
+// member can be examined further.
 func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
@@ -128,8 +133,8 @@ func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string)
 	return true
 }
 
-// measure requests the member's status several times and returns the shortest round trip. It keeps the status from that request, which
-// gives the most accurate clock offset.
+// measure requests the member's status several times and returns the shortest round trip. It keeps
+// the status from that request, which gives the most accurate clock offset.
 func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
@@ -164,7 +169,8 @@ func (d *Doctor) version(m *member) {
 	d.good("version", id, "%s, feature level %d of %d", v, m.status.GetFeatureLevel(), m.status.GetSupportedLevel())
 }
 
-// checkHeldLevel reports a --max-feature-level that withholds features, or that was set after the level had risen.
+// checkHeldLevel reports a --max-feature-level that withholds features, or that was set after the
+// level had risen.
 func (d *Doctor) checkHeldLevel(m *member) {
 	s := m.status
 	switch held := s.GetMaxFeatureLevel(); {

@@ -15,12 +15,13 @@ import (
 const (
 	// dialTimeout is the default and the minimum of Doctor.Timeout.
 	dialTimeout = 3 * time.Second
-	// scanTimeout limits reading a member's metrics or queue limits, which takes longer with more queues. It equals the server's
-	// timeout for a metrics request.
+	// scanTimeout limits reading a member's metrics or queue limits, which takes longer with more
+	// queues. It equals the server's timeout for a metrics request.
 	scanTimeout = 30 * time.Second
 	// slowRoundTrip is the latency above which commits and heartbeats are noticeably delayed.
 	slowRoundTrip = 100 * time.Millisecond
-	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning and Bad.
+	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning
+	// and Bad.
 	expiresSoon, expiresNow = 30 * 24 * time.Hour, 3 * 24 * time.Hour
 )
 
@@ -78,8 +79,8 @@ func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	return true
 }
 
-// checkTLS performs a TLS handshake and checks the server's certificate. It returns false if the handshake fails, and true if TLS is not in
-// use.
+// checkTLS performs a TLS handshake and checks the server's certificate. It returns false if the
+// handshake fails, and true if TLS is not in use.
 func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	if d.TLS == nil {
 		return true

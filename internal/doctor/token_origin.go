@@ -12,8 +12,8 @@ import (
 // anonymousName is the name of a caller without credentials under --accept-anonymous.
 const anonymousName = "anonymous"
 
-// checkTokenOrigin reports the valid tokens of a name, and its OIDC grant, if a caller without a token created them. Anyone who could reach
-// the server at the time may hold them.
+// checkTokenOrigin reports the valid tokens of a name, and its OIDC grant, if a caller without a
+// token created them. Anyone who could reach the server at the time may hold them.
 func (d *Doctor) checkTokenOrigin(t *rowlockv1.Token) {
 	name := t.GetName()
 	suspect := func(creator string, end *timestamppb.Timestamp) bool {

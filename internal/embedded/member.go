@@ -80,7 +80,8 @@ func host(ctx context.Context, c settings) (*Server, *server.Server, error) {
 	}
 }
 
-// member returns the configuration of a single server without a Raft port that leaves the Go runtime unchanged.
+// member returns the configuration of a single server without a Raft port that leaves the Go
+// runtime unchanged.
 func (c settings) member(ctx context.Context) (m server.Config, err error) {
 	limit := cmp.Or(c.MemoryLimit, defaultMemoryLimit)
 	switch {

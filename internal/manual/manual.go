@@ -1,5 +1,5 @@
-// Package manual defines the documentation links used in help texts and findings. They are URLs because the binary can be installed without
-// the docs directory.
+// Package manual defines the documentation links used in help texts and findings. They are URLs
+// because the binary can be installed without the docs directory.
 package manual
 
 // Root is the URL of the docs directory at the tag of this version. 'make version' keeps it current.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// chain is a head and rows that wait for it, which are sent one after the other. A chain has a row only after all earlier rows that share
-// a key with it, so the chains of a batch share no key.
+// chain is a head and rows that wait for it, which are sent one after the other. A chain has a row
+// only after all earlier rows that share a key with it, so the chains of a batch share no key.
 type chain struct {
 	rows    []*entry
 	visited int // the rows before this one have no successor that could join
@@ -44,8 +44,9 @@ func (t *batch) isFull() bool { return len(t.chainOf) >= outboxBatch }
 
 func (t *batch) hasRoom(l *lane) bool { return t.taken[l] < l.room(t.began) }
 
-// begin starts a chain with the lane's next head, if it has one. A head with a sent_at gets its whole chain, whatever the lane's room,
-// because a rejection must renew sent_at for all rows that were claimed with it.
+// begin starts a chain with the lane's next head, if it has one. A head with a sent_at gets its
+// whole chain, whatever the lane's room, because a rejection must renew sent_at for all rows that
+// were claimed with it.
 func (b *backlog) begin(t *batch, l *lane) bool {
 	head := l.pop(t.hasRoom(l), b.isHead)
 	if head == nil {
@@ -95,7 +96,8 @@ func (t *batch) rows() (all []*entry) {
 	return all
 }
 
-// pace adjusts the batch's lanes to its results. It skips those that were waiting for a probe, which new rows must not postpone.
+// pace adjusts the batch's lanes to its results. It skips those that were waiting for a probe,
+// which new rows must not postpone.
 func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 	accepted, refused := map[*lane]int{}, map[*lane]int{}
 	for e := range t.chainOf {

@@ -9,17 +9,22 @@ import (
 	"time"
 )
 
-// index keeps a backlog up to date with the table. The table has no index on keys or states, so the relay reads each row once, and after
-// that only looks up given positions. Its other reads have a fixed rate; see sweep.
+// index keeps a backlog up to date with the table. The table has no index on keys or states, so the
+// relay reads each row once, and after that only looks up given positions. Its other reads have a
+// fixed rate; see sweep.
 //
-// Invariant: after refresh, if the backlog has a row that still exists, it also has every row with a lower position that was committed
-// before that row became visible. It may have rows that no longer exist, and old versions of rows. Claiming them fails, and corrects them.
+// Invariant: after refresh, if the backlog has a row that still exists, it also has every row with
+// a lower position that was committed before that row became visible. It may have rows that no
+// longer exist, and old versions of rows. Claiming them fails, and corrects them.
 //
-// Two rules keep the invariant. A row is added only by the following reads, and never by a lookup of known rows:
+// Two rules keep the invariant. A row is added only by the following reads, and never by a lookup
+// of known rows:
 //
-//   - readTail continues after the last known row, in a statement that proves that this row still exists. SQLite reuses a position only
-//     once all rows from there on are deleted, so nothing new can hide before such a row.
-//   - readGaps runs after readTail, and reads the skipped positions that a transaction in PostgreSQL may still commit.
+//   - readTail continues after the last known row, in a statement that proves that this row still
+//     exists. SQLite reuses a position only once all rows from there on are deleted, so nothing new
+//     can hide before such a row.
+//   - readGaps runs after readTail, and reads the skipped positions that a transaction in
+//     PostgreSQL may still commit.
 type index struct {
 	backlog
 	relay *Relay
@@ -118,9 +123,10 @@ func (x *index) readBounds(ctx context.Context) error {
 	return nil
 }
 
-// rewind handles a row that the backlog lacks. Unless readGaps will find it, rewind drops the entries from its position on, so that
-// readTail reads them again. Such a row can have a position that SQLite has reused, or come from a restarted sequence or from an insert
-// that sets the position.
+// rewind handles a row that the backlog lacks. Unless readGaps will find it, rewind drops the
+// entries from its position on, so that readTail reads them again. Such a row can have a position
+// that SQLite has reused, or come from a restarted sequence or from an insert that sets the
+// position.
 func (x *index) rewind(position int64) {
 	if x.gaps.contain(position) {
 		return
@@ -131,7 +137,8 @@ func (x *index) rewind(position int64) {
 	}
 }
 
-// verify looks up known rows without their tasks, and reloads those that differ. It reports whether an error has been cleared.
+// verify looks up known rows without their tasks, and reloads those that differ. It reports whether
+// an error has been cleared.
 func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err error) {
 	found, err := x.lookUp(ctx, positionsOf(entries), false)
 	if err != nil {
@@ -180,7 +187,8 @@ func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record
 	}
 }
 
-// add puts a row that was read with its task into the backlog. The row sleeps until its retry is due, and for at least the given time.
+// add puts a row that was read with its task into the backlog. The row sleeps until its retry is
+// due, and for at least the given time.
 func (x *index) add(r record, sleep time.Duration) {
 	queue, keys := r.route(x.seed)
 	if (r.state == noRoom || r.state == oversized) && !x.once { // a relay of version 0.7.0 may have set a long backoff

@@ -42,7 +42,8 @@ func (*postgres) hasPosition(positions []int64) string {
 
 func (*postgres) commitsLate() bool { return true }
 
-// claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no rows, no transaction is left open.
+// claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no
+// rows, no transaction is left open.
 func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxRow, error) {
 	marked, err := o.query(ctx, "UPDATE "+o.Table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE id = ANY (ARRAY(SELECT id FROM "+
 		o.unlocked(ids)+")) RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END")
@@ -73,7 +74,8 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 	return claimed, nil
 }
 
-// unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that no other relay has locked.
+// unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that
+// no other relay has locked.
 func (o *postgres) unlocked(ids []string) string {
 	return o.Table.Quoted() + " WHERE " + hasID(ids) + " AND " + sendable("retry_at <= "+o.retryCutoff, o.probing) +
 		" ORDER BY position FOR UPDATE SKIP LOCKED"
@@ -82,15 +84,17 @@ func (o *postgres) unlocked(ids []string) string {
 // hasID returns an SQL condition for the rows with the given UUIDs.
 func hasID(ids []string) string { return "id = " + anyOf(strings.Join(ids, ","), "uuid") }
 
-// anyOf hides the length of a list from the planner, which would otherwise scan a table of tens of thousands of rows for each batch.
+// anyOf hides the length of a list from the planner, which would otherwise scan a table of tens of
+// thousands of rows for each batch.
 func anyOf(list, sqlType string) string {
 	return "ANY (ARRAY(SELECT unnest('{" + list + "}'::" + sqlType + "[])))"
 }
 
 func interval(d time.Duration) string { return fmt.Sprintf("interval '%d seconds'", seconds(d)) }
 
-// begin starts a transaction whose row locks are a lease: the database ends the session if this relay is silent for the timeout, or stops
-// reading a result. The settings are local to the transaction, so they also work through a connection pooler.
+// begin starts a transaction whose row locks are a lease: the database ends the session if this
+// relay is silent for the timeout, or stops reading a result. The settings are local to the
+// transaction, so they also work through a connection pooler.
 func (o *postgres) begin(ctx context.Context) error {
 	if err := o.withTimeout(ctx, o.DB.Begin); err != nil {
 		return err

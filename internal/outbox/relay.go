@@ -16,25 +16,30 @@ import (
 )
 
 const (
-	// outboxBatch is the maximum number of rows in one batch. outboxCalls is the maximum number of concurrent enqueue requests.
+	// outboxBatch is the maximum number of rows in one batch. outboxCalls is the maximum number of
+	// concurrent enqueue requests.
 	outboxBatch = 500
 	outboxCalls = 64
-	// outboxChain is the maximum number of rows of one key in a batch. They are sent one after the other, while the next batch waits.
+	// outboxChain is the maximum number of rows of one key in a batch. They are sent one after the
+	// other, while the next batch waits.
 	outboxChain = 64
 	// outboxMaxBackoff is the longest wait after an error.
 	outboxMaxBackoff = 30 * time.Second
-	// outboxResendWindow is how long after its first send a row with an unknown outcome may be sent again. The servers remember a request
-	// ID for a day, and a later request could create a duplicate. If they evict the ID earlier, they respond with request_forgotten.
+	// outboxResendWindow is how long after its first send a row with an unknown outcome may be sent
+	// again. The servers remember a request ID for a day, and a later request could create a
+	// duplicate. If they evict the ID earlier, they respond with request_forgotten.
 	outboxResendWindow = 23 * time.Hour
-	// outboxFirstRetry is the delay before a rejected row is retried. The delay doubles with each retry, up to outboxLastRetry.
+	// outboxFirstRetry is the delay before a rejected row is retried. The delay doubles with each
+	// retry, up to outboxLastRetry.
 	outboxFirstRetry = 10 * time.Second
 	outboxLastRetry  = time.Hour
-	// outboxLastResend replaces outboxLastRetry for a row that keeps its sent_at, because busy servers forget request IDs within an hour.
+	// outboxLastResend replaces outboxLastRetry for a row that keeps its sent_at, because busy
+	// servers forget request IDs within an hour.
 	outboxLastResend = 5 * time.Minute
 	// outboxProbe is the time between requests to a queue that has no room.
 	outboxProbe = time.Second
-	// outboxGrace is how long a stopping relay continues its batch. The rows of an unfinished batch need an operator if no relay runs
-	// within outboxResendWindow.
+	// outboxGrace is how long a stopping relay continues its batch. The rows of an unfinished batch
+	// need an operator if no relay runs within outboxResendWindow.
 	outboxGrace = 3 * time.Second
 )
 
@@ -74,11 +79,13 @@ type dialect interface {
 	stopRetries(context.Context) error
 	// expressions returns the SQL with which the index reads rows.
 	expressions() expressions
-	// hasPosition returns an SQL condition for the rows at the positions, which the database looks up in its index.
+	// hasPosition returns an SQL condition for the rows at the positions, which the database looks up
+	// in its index.
 	hasPosition([]int64) string
 	// commitsLate reports whether a row can become visible after one with a higher position.
 	commitsLate() bool
-	// claim commits sent_at for the given rows and returns them by ID. It omits the rows that are gone, not due or locked by another relay.
+	// claim commits sent_at for the given rows and returns them by ID. It omits the rows that are
+	// gone, not due or locked by another relay.
 	claim(ctx context.Context, ids []string) (map[string]*outboxRow, error)
 	// hold keeps the claim while it runs work, which must not use the database.
 	hold(ctx context.Context, work func(context.Context)) error
@@ -94,8 +101,8 @@ type expressions struct {
 	retryAt, now string // in Unix seconds; a retry is due if retryAt is not after now
 }
 
-// sendable returns the condition for a row that may be claimed, given the condition for a retry that is due. A relay that probes full
-// queues ignores the backoff of their rows.
+// sendable returns the condition for a row that may be claimed, given the condition for a retry
+// that is due. A relay that probes full queues ignores the backoff of their rows.
 func sendable(due string, probing bool) string {
 	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)", due, probing, refusedForRoom)
 }
@@ -161,7 +168,8 @@ func (o *Relay) Run(ctx context.Context) {
 	}
 }
 
-// Once relays rows until none is left. A row that is rejected meanwhile is left for a later run, so that Once terminates.
+// Once relays rows until none is left. A row that is rejected meanwhile is left for a later run, so
+// that Once terminates.
 func (o *Relay) Once(ctx context.Context) (total Drained, err error) {
 	defer o.DB.Release(ctx)
 	if err := o.DB.Connect(ctx); err != nil {
@@ -229,7 +237,8 @@ func (r *run) relayBatch(ctx context.Context, t *batch) (done Drained, err error
 	return done, cmp.Or(sendErr, r.learn(ctx, t, claimed))
 }
 
-// learn updates the backlog after a batch. A row that could not be claimed is gone, has changed, or is locked by another relay.
+// learn updates the backlog after a batch. A row that could not be claimed is gone, has changed, or
+// is locked by another relay.
 func (r *run) learn(ctx context.Context, t *batch, claimed map[string]*outboxRow) error {
 	var updated, missed []*entry
 	for _, e := range t.rows() {
@@ -248,7 +257,8 @@ func (r *run) learn(ctx context.Context, t *batch, claimed map[string]*outboxRow
 	return r.reload(ctx, missed, min(r.relay.PollInterval, outboxProbe))
 }
 
-// warn logs the rejected rows among the updates, and returns their number. Probes are logged once a minute.
+// warn logs the rejected rows among the updates, and returns their number. Probes are logged once a
+// minute.
 func (r *run) warn(updates []update) int {
 	rejected := slices.DeleteFunc(updates, func(u update) bool { return u.Error == "" })
 	if len(rejected) == 0 {

@@ -17,11 +17,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// holdsNothing ends the error of a row with a key that is retried although its rejection is lasting. The table has no column for that.
+// holdsNothing ends the error of a row with a key that is retried although its rejection is
+// lasting. The table has no column for that.
 const holdsNothing = "; later rows with its key do not wait for it"
 
-// refusedForRoom is the SQL condition for the servers' messages with the reasons queue_full, draining and quota_exceeded. The table has no
-// column for the reason. A row with another wording is retried at its retry_at.
+// refusedForRoom is the SQL condition for the servers' messages with the reasons queue_full,
+// draining and quota_exceeded. The table has no column for the reason. A row with another wording
+// is retried at its retry_at.
 const refusedForRoom = `(error LIKE 'queue "%" is full: %' OR error LIKE 'queue "%" has too little free capacity: %' ` +
 	`OR error LIKE 'queue "%" is being drained: %' OR error LIKE 'quota "%" has % of at most %')`
 
@@ -44,8 +46,8 @@ type outboxRow struct {
 	notApplied bool   // no request for this row had been applied when it was claimed
 }
 
-// claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has set sent_at. forgotten means that
-// sent_at is older than outboxResendWindow.
+// claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has
+// set sent_at. forgotten means that sent_at is older than outboxResendWindow.
 func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 	unix, err := strconv.ParseFloat(sentAt, 64)
 	l := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}
@@ -55,16 +57,17 @@ func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 	return l
 }
 
-// markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an earlier request for it. An operator who
-// clears the error has resolved the doubt.
+// markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an
+// earlier request for it. An operator who clears the error has resolved the doubt.
 func (l *outboxRow) markUnknown() {
 	l.retry, l.inDoubt = false, false
 	l.refusal = fmt.Sprintf("the outcome of the enqueue at %s is unknown: check whether the task exists, then delete this row, "+
 		"or set its error to NULL to enqueue it", l.sentAt.UTC().Format(time.RFC3339))
 }
 
-// waitFor records that the row is not sent because of an earlier row. If that row has no task, no relay has sent this one since that row's
-// sent_at, although a relay may have claimed both and then died.
+// waitFor records that the row is not sent because of an earlier row. If that row has no task, no
+// relay has sent this one since that row's sent_at, although a relay may have claimed both and then
+// died.
 func (l *outboxRow) waitFor(holder *outboxRow) {
 	l.notApplied = holder.notApplied && !l.sentAt.Before(holder.sentAt)
 }
@@ -86,8 +89,8 @@ func (l *outboxRow) update() update {
 	return update{ID: l.id, Error: why, Again: l.retry, Probe: l.noRoom, Clear: !l.inDoubt, Renew: l.notApplied, Claim: l.claim}
 }
 
-// send enqueues the row's task. It returns an error only if the failure affects all rows. A failure that is specific to this row is
-// recorded in l.refusal.
+// send enqueues the row's task. It returns an error only if the failure affects all rows. A failure
+// that is specific to this row is recorded in l.refusal.
 func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
 	t, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
@@ -124,8 +127,8 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 	return nil
 }
 
-// refuse records why the task t was not enqueued. A unique key conflict is not retried automatically, because the key is meant to prevent
-// a second task.
+// refuse records why the task t was not enqueued. A unique key conflict is not retried
+// automatically, because the key is meant to prevent a second task.
 func (l *outboxRow) refuse(t *rowlockv1.NewTask, e *client.Error) {
 	l.refusal, l.retry = cmp.Or(e.Message, e.Code.String()), e.Code != codes.AlreadyExists
 	l.noRoom = e.Reason == "queue_full" || e.Reason == "draining" || e.Reason == "quota_exceeded"

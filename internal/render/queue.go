@@ -36,8 +36,8 @@ type Queue struct {
 	Settings            QueueSettings `json:"settings"`
 	Health              QueueHealth   `json:"health"`
 	Quotas              []Quota       `json:"quotas,omitempty" api:"-"` // set only by 'queue get'
-	// Holds has the holds on the whole queue, on kinds and on the first few keys. MoreHolds reports that further keys are held. A list of
-	// queues has neither.
+	// Holds has the holds on the whole queue, on kinds and on the first few keys. MoreHolds reports
+	// that further keys are held. A list of queues has neither.
 	Holds     []Hold `json:"holds,omitempty" api:"-"`
 	MoreHolds bool   `json:"more_holds,omitempty" api:"-"`
 
@@ -94,8 +94,9 @@ func (r *Rate) text() string {
 	return text
 }
 
-// BurstNote states how many tasks a rate can start in one period, or returns "" if that is no more than its number. flag sets the burst.
-// A full bucket starts its burst at once, and then a task after each interval of the period but the last.
+// BurstNote states how many tasks a rate can start in one period, or returns "" if that is no more
+// than its number. flag sets the burst. A full bucket starts its burst at once, and then a task
+// after each interval of the period but the last.
 func BurstNote(r *rowlockv1.Rate, flag string) string {
 	burst := cmp.Or(r.GetBurst(), r.GetTasks())
 	if burst <= 1 {

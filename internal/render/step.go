@@ -141,7 +141,8 @@ func Steps(now time.Time) func(*Table, []Step) {
 	}
 }
 
-// delayedStep returns the name of the step whose backoff the entry is, or false if it is not a backoff. Older servers send no mark.
+// delayedStep returns the name of the step whose backoff the entry is, or false if it is not a
+// backoff. Older servers send no mark.
 func (s Step) delayedStep() (name string, ok bool) {
 	name, ok = strings.CutSuffix(s.Name, protocol.RetrySuffix)
 	return name, ok && s.Kind == rowlockv1.JournalEntry_sleep.String() && (s.Backoff == nil || *s.Backoff)
@@ -166,8 +167,9 @@ func retryingSteps(entries []Step) map[string]bool {
 	return names
 }
 
-// withStepWinners returns a copy of entries in which a race that a step has won is done. A race entry covers only the handles that are not
-// steps, so the worker cancels it, and records the winner as a step with the race's name.
+// withStepWinners returns a copy of entries in which a race that a step has won is done. A race
+// entry covers only the handles that are not steps, so the worker cancels it, and records the
+// winner as a step with the race's name.
 func withStepWinners(entries []Step) []Step {
 	step := rowlockv1.JournalEntry_step.String()
 	records := map[string]Step{}
@@ -275,7 +277,8 @@ func abridged[T any](items []T) string {
 // stepsShown is the maximum number of journal entries in a task's table.
 const stepsShown = 20
 
-// pairs adds the latest entries to the table of a task, or the earliest if only the first page is known.
+// pairs adds the latest entries to the table of a task, or the earliest if only the first page is
+// known.
 func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	if j == nil {
 		return

@@ -202,7 +202,8 @@ func (t *Task) complete(*rowlockv1.Task) {
 	}
 }
 
-// Tasks returns a function that adds a row for each task. A page with crontab entries has a final column for their commands.
+// Tasks returns a function that adds a row for each task. A page with crontab entries has a final
+// column for their commands.
 func Tasks(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "priority", "attempt", "age", "what")
@@ -223,7 +224,8 @@ func Tasks(now time.Time) func(*Table, []Task) {
 	}
 }
 
-// Matches returns a function that adds a row for each search result, including the start of its payload.
+// Matches returns a function that adds a row for each search result, including the start of its
+// payload.
 func Matches(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
@@ -307,8 +309,8 @@ func (t Task) lastError() (last *TaskError) {
 	return last
 }
 
-// failureCounts describes the failed attempts and worker deaths of a task that has errors. The counters can restart, and Errors has only
-// the newest, so each count is the larger of the two.
+// failureCounts describes the failed attempts and worker deaths of a task that has errors. The
+// counters can restart, and Errors has only the newest, so each count is the larger of the two.
 func (t Task) failureCounts() string {
 	lost := 0
 	for _, e := range t.Errors {
@@ -326,7 +328,8 @@ func (t Task) failureCounts() string {
 	return strings.Join(counts, " and ")
 }
 
-// payloadShown is the maximum number of characters of a payload or result in a table. JSON output is not truncated.
+// payloadShown is the maximum number of characters of a payload or result in a table. JSON output
+// is not truncated.
 const payloadShown = 200
 
 // Table adds the task's details to table.
@@ -424,7 +427,8 @@ func orDash(s string) string {
 	return s
 }
 
-// currentProgress returns the progress of the latest attempt. It returns nil if the last report came from an earlier attempt.
+// currentProgress returns the progress of the latest attempt. It returns nil if the last report
+// came from an earlier attempt.
 func (t *Task) currentProgress() *Progress {
 	if p := t.Progress; p != nil && p.At != nil && t.StartedAt != nil && p.At.Before(*t.StartedAt) {
 		return nil
@@ -432,7 +436,8 @@ func (t *Task) currentProgress() *Progress {
 	return t.Progress
 }
 
-// progress formats the current progress as a suffix that starts with a comma. It returns "" if none was reported.
+// progress formats the current progress as a suffix that starts with a comma. It returns "" if none
+// was reported.
 func (t *Task) progress() string {
 	switch p := t.currentProgress(); {
 	case p == nil || p.At == nil:
@@ -444,7 +449,8 @@ func (t *Task) progress() string {
 	}
 }
 
-// Stuck returns a function that adds a row for each running task, with its last heartbeat and progress.
+// Stuck returns a function that adds a row for each running task, with its last heartbeat and
+// progress.
 func Stuck(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "worker", "attempt", "runs for", "last sign", "progress")

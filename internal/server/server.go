@@ -30,8 +30,9 @@ type Server struct {
 	refused     chan error   // why the server must not join its cluster
 }
 
-// New opens the data directory and the listeners. With an empty directory it blocks until it has found or bootstrapped a cluster, or
-// ctx is cancelled. The caller must call Run, which releases these resources when it returns.
+// New opens the data directory and the listeners. With an empty directory it blocks until it has
+// found or bootstrapped a cluster, or ctx is cancelled. The caller must call Run, which releases
+// these resources when it returns.
 func New(ctx context.Context, c Config) (*Server, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

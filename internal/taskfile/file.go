@@ -18,7 +18,8 @@ import (
 const MaxPayloadBytes = 1 << 20
 
 const (
-	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks and 4 MiB.
+	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks and 4
+	// MiB.
 	batchTasks = 5_000
 	batchBytes = 3 << 20
 	// maxLineBytes is enough for a base64-encoded payload and the other fields.
@@ -38,8 +39,9 @@ type File struct {
 	summaries    []Summary          // set by Check
 }
 
-// Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that the tasks can be validated before they
-// are sent. Tasks without a queue go to defaultQueue. The caller must close the File.
+// Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that
+// the tasks can be validated before they are sent. Tasks without a queue go to defaultQueue. The
+// caller must close the File.
 func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 	f := &File{name: path, path: path, defaultQueue: defaultQueue}
 	source := stdin
@@ -90,8 +92,8 @@ func (f *File) Close() error {
 	return nil
 }
 
-// Batch is the tasks of one request. A file is always divided into the same batches, so that a batch can be sent again with the same
-// request ID.
+// Batch is the tasks of one request. A file is always divided into the same batches, so that a
+// batch can be sent again with the same request ID.
 type Batch struct {
 	Tasks []*rowlockv1.NewTask
 	// Lines has the line number of each task.
@@ -111,8 +113,8 @@ func (s *batchSize) add(t *rowlockv1.NewTask) bool {
 	return s.tasks == 1
 }
 
-// Check validates the whole file. It returns the number of tasks, or the error of the first invalid line. It caches the tasks, so that
-// Batches does not parse them again.
+// Check validates the whole file. It returns the number of tasks, or the error of the first invalid
+// line. It caches the tasks, so that Batches does not parse them again.
 func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCacheBytes)) }
 
 func (f *File) check(c *cache) (tasks int, err error) {

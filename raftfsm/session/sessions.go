@@ -17,14 +17,16 @@ import (
 const (
 	// expireBatch is the most sessions that one command expires or marks as silent.
 	expireBatch = 256
-	// pruneStarted is the number of started tokens in a session at which the tokens of ended leases are discarded.
+	// pruneStarted is the number of started tokens in a session at which the tokens of ended leases
+	// are discarded.
 	pruneStarted = 256
-	// spreadDivisor bounds the random delay, up to TTL/spreadDivisor, that a new leader adds to each deadline so that sessions do not all
-	// expire at once.
+	// spreadDivisor bounds the random delay, up to TTL/spreadDivisor, that a new leader adds to each
+	// deadline so that sessions do not all expire at once.
 	spreadDivisor = 4
 )
 
-// ErrUnknown means that a worker session cannot be renewed because it is closed, expired or about to expire.
+// ErrUnknown means that a worker session cannot be renewed because it is closed, expired or about
+// to expire.
 var ErrUnknown = errors.New("unknown or expired worker session")
 
 // Member holds the settings and functions that a Keeper needs from its cluster member.
@@ -39,24 +41,28 @@ type Member struct {
 	Logger  *slog.Logger
 	// HostFile is where Host lists the sessions of this process for the next one. It may be empty.
 	HostFile string
-	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended because renewals could not arrive.
+	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended
+	// because renewals could not arrive.
 	Expired, Pauses prometheus.Counter
 }
 
-// Keeper tracks worker sessions on the leader, in the manner of etcd's lessor. Renewals are kept in memory and are not replicated. Only
-// expiry and changes in silence go through the log. All deadlines use the monotonic clock.
+// Keeper tracks worker sessions on the leader, in the manner of etcd's lessor. Renewals are kept in
+// memory and are not replicated. Only expiry and changes in silence go through the log. All
+// deadlines use the monotonic clock.
 //
 // Invariants:
-//   - A session is renewed only while the leader lease holds, so a deposed leader that resumes after a pause renews nothing.
-//   - The previous leader may renew sessions until its lease ends. A new leader adds that time to every deadline, so that the worker still
-//     times out first.
-//   - Time during which renewals could not arrive, because this process was paused or the leader lease had lapsed, does not count against
-//     any session.
-//   - A session is never renewed after its expiry has been proposed. The expiry carries the leader's term, and is ignored in any other
-//     term.
-//   - A new leader gives each session a full TTL, unless the log marks the session as silent. The countdown of a silent session continues,
-//     with at least a third of the TTL left for the worker to reach the new leader. A dead worker's session therefore expires even if no
-//     leader lasts for a full TTL.
+//   - A session is renewed only while the leader lease holds, so a deposed leader that resumes
+//     after a pause renews nothing.
+//   - The previous leader may renew sessions until its lease ends. A new leader adds that time to
+//     every deadline, so that the worker still times out first.
+//   - Time during which renewals could not arrive, because this process was paused or the leader
+//     lease had lapsed, does not count against any session.
+//   - A session is never renewed after its expiry has been proposed. The expiry carries the
+//     leader's term, and is ignored in any other term.
+//   - A new leader gives each session a full TTL, unless the log marks the session as silent. The
+//     countdown of a silent session continues, with at least a third of the TTL left for the worker
+//     to reach the new leader. A dead worker's session therefore expires even if no leader lasts
+//     for a full TTL.
 type Keeper struct {
 	member  Member
 	wake    chan struct{}
@@ -105,8 +111,8 @@ func (s *Keeper) TTLOf(of *task.Session) time.Duration {
 
 // Renew extends a session by one TTL from now.
 //
-// It returns ErrUnknown if the session is closed, expired or about to expire. If this member does not hold the leader lease, it returns the
-// error from Member.Refusal.
+// It returns ErrUnknown if the session is closed, expired or about to expire. If this member does
+// not hold the leader lease, it returns the error from Member.Refusal.
 func (s *Keeper) Renew(id uint64) error {
 	known, err := s.renew(id)
 	if known || err != nil {
@@ -169,8 +175,8 @@ func (s *Keeper) fresh(of *task.Session, now time.Time) *session {
 	}
 }
 
-// MarkStarted records the tokens of leases whose tasks the worker has started. If the session expires, each of those tasks counts a worker
-// death.
+// MarkStarted records the tokens of leases whose tasks the worker has started. If the session
+// expires, each of those tasks counts a worker death.
 func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	s.mu.Lock()
 	x := s.all[id]
@@ -207,7 +213,8 @@ func (s *Keeper) prune(id uint64) {
 	}
 }
 
-// LastBeat returns when this leader last heard from a session, or the zero time if the session is unknown.
+// LastBeat returns when this leader last heard from a session, or the zero time if the session is
+// unknown.
 func (s *Keeper) LastBeat(id uint64) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,8 +224,8 @@ func (s *Keeper) LastBeat(id uint64) time.Time {
 	return time.Time{}
 }
 
-// Lead starts tracking all open sessions when this member becomes the leader. Each deadline is the session's remaining TTL plus
-// Member.Overlap and a random delay.
+// Lead starts tracking all open sessions when this member becomes the leader. Each deadline is the
+// session's remaining TTL plus Member.Overlap and a random delay.
 func (s *Keeper) Lead(term uint64) {
 	var open []task.Session
 	s.member.Read(func(m *task.Machine) { open = m.Sessions() })
@@ -247,8 +254,8 @@ func (s *Keeper) Follow() {
 	s.leading, s.all = false, nil
 }
 
-// Applied records the sessions that an entry opened or closed. If this leader proposed the entry, own and results are its commands and
-// their results.
+// Applied records the sessions that an entry opened or closed. If this leader proposed the entry,
+// own and results are its commands and their results.
 func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uint64) {
 	for i, c := range own {
 		if open, ok := task.Inner(c).(*task.OpenSession); ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
@@ -294,11 +301,12 @@ func (s *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// checksPerTTL is the minimum number of checks that Run makes per TTL. A much longer gap between checks means that the process was paused
-// or lost its leader lease.
+// checksPerTTL is the minimum number of checks that Run makes per TTL. A much longer gap between
+// checks means that the process was paused or lost its leader lease.
 const checksPerTTL = 10
 
-// check extends the deadlines after a pause, proposes expiries and changes in silence, and returns the delay until the next check.
+// check extends the deadlines after a pause, proposes expiries and changes in silence, and returns
+// the delay until the next check.
 func (s *Keeper) check() time.Duration {
 	step := s.member.TTL / checksPerTTL
 	if !s.member.Valid() {
@@ -335,8 +343,9 @@ func (s *Keeper) check() time.Duration {
 	return wait
 }
 
-// extendDeadlines postpones all deadlines by gap, the time during which renewals could not arrive. It leaves each session at least a third
-// of a TTL, so that its worker can reconnect. The caller must hold s.mu.
+// extendDeadlines postpones all deadlines by gap, the time during which renewals could not arrive.
+// It leaves each session at least a third of a TTL, so that its worker can reconnect. The caller
+// must hold s.mu.
 func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	s.member.Pauses.Inc()
 	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions", "gap", gap, "sessions", len(s.all))
@@ -347,8 +356,9 @@ func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	}
 }
 
-// due renews the sessions that have a waiting request. It marks the sessions whose deadline has passed as expiring, and returns them with
-// the delay until the next check. The caller must hold s.mu.
+// due renews the sessions that have a waiting request. It marks the sessions whose deadline has
+// passed as expiring, and returns them with the delay until the next check. The caller must hold
+// s.mu.
 func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
 	wait = step
 	for id, x := range s.all {
@@ -370,7 +380,8 @@ func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due
 	return wait, due
 }
 
-// expire proposes the expiry of sessions. The command lists their started leases, which count as worker deaths.
+// expire proposes the expiry of sessions. The command lists their started leases, which count as
+// worker deaths.
 func (s *Keeper) expire(ids []uint64) {
 	c := &task.ExpireSessions{Sessions: make([]task.Expiry, len(ids))}
 	leases := make([][]task.LeaseRef, len(ids))
@@ -404,8 +415,8 @@ func (x *session) startedOf(leases []task.LeaseRef) (tokens []uint64) {
 	return tokens
 }
 
-// expired handles the result of an expiry. A failed expiry is proposed again later. The session cannot be renewed in the meantime, because
-// the first proposal may still be applied.
+// expired handles the result of an expiry. A failed expiry is proposed again later. The session
+// cannot be renewed in the meantime, because the first proposal may still be applied.
 func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -422,12 +433,13 @@ func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
 	}
 }
 
-// beatsPerTTL is the minimum number of heartbeats that a worker sends per TTL. A session is silent once a heartbeat is overdue by more than
-// one check interval.
+// beatsPerTTL is the minimum number of heartbeats that a worker sends per TTL. A session is silent
+// once a heartbeat is overdue by more than one check interval.
 const beatsPerTTL = 3
 
-// inherit continues the countdown of a session that an earlier leader marked as silent. The two leaders' clocks may differ, so the
-// remaining time is clamped to between a third of the TTL and a full TTL.
+// inherit continues the countdown of a session that an earlier leader marked as silent. The two
+// leaders' clocks may differ, so the remaining time is clamped to between a third of the TTL and a
+// full TTL.
 func (x *session) inherit(now time.Time, silence, ttl time.Duration) {
 	silence = min(max(silence, 0), ttl-ttl/beatsPerTTL)
 	x.beat = now.Add(-silence)
@@ -435,7 +447,8 @@ func (x *session) inherit(now time.Time, silence, ttl time.Duration) {
 	x.silent = true
 }
 
-// silence returns the time since the last renewal, excluding periods in which renewals could not arrive.
+// silence returns the time since the last renewal, excluding periods in which renewals could not
+// arrive.
 func (x *session) silence(now time.Time, ttl time.Duration) time.Duration {
 	return max(ttl-x.deadline.Sub(now), 0)
 }
@@ -446,7 +459,8 @@ func (s *Keeper) mayMark() (may bool) {
 	return may
 }
 
-// silenceChanges returns the sessions that have become silent, or have been renewed again, since the last mark. The caller must hold s.mu.
+// silenceChanges returns the sessions that have become silent, or have been renewed again, since
+// the last mark. The caller must hold s.mu.
 func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
 	var list []task.Silence
 	for id, x := range s.all {
@@ -480,7 +494,8 @@ func (s *Keeper) mark(term uint64, list []task.Silence) {
 	})
 }
 
-// unmark reverts the local flags after a MarkSilent command has failed, so that the next check proposes the changes again.
+// unmark reverts the local flags after a MarkSilent command has failed, so that the next check
+// proposes the changes again.
 func (s *Keeper) unmark(list []task.Silence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

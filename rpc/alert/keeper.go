@@ -28,7 +28,8 @@ const (
 	MaxAlerts = 100
 	// LookEvery is how often the leader evaluates alerts, and retries their notifications.
 	LookEvery = 10 * time.Second
-	// ResolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
+	// ResolveDelay is how long a condition must be false before its cause is resolved, so that a
+	// flapping condition fires only once.
 	ResolveDelay = 2 * time.Minute
 )
 
@@ -56,7 +57,8 @@ type Keeper struct {
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when leadership is lost.
+	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when
+	// leadership is lost.
 	seen map[string]map[string]time.Time
 	// overflows is by alert, and is reset likewise.
 	overflows map[string]*overflow
@@ -84,7 +86,8 @@ func (k *Keeper) Run(ctx context.Context, every time.Duration) {
 	}
 }
 
-// Look samples the queues if any alert exists. On the leader, it then evaluates the alerts and sends the notifications that are due.
+// Look samples the queues if any alert exists. On the leader, it then evaluates the alerts and
+// sends the notifications that are due.
 func (k *Keeper) Look(ctx context.Context) {
 	k.lookMu.Lock()
 	defer k.lookMu.Unlock()
@@ -177,7 +180,8 @@ func (k *Keeper) process(ctx context.Context, r *Record, seen map[string]time.Ti
 	return k.put(ctx, r)
 }
 
-// deliver sends the notification that is due, and notes in r the changes that the receiver has accepted.
+// deliver sends the notification that is due, and notes in r the changes that the receiver has
+// accepted.
 func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout) // the next Look waits for this one
 	defer cancel()
@@ -207,8 +211,9 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 	return nil
 }
 
-// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for at least ResolveDelay after its
-// delivery, because Alertmanager notifies nobody of an alert that ends at once.
+// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for
+// at least ResolveDelay after its delivery, because Alertmanager notifies nobody of an alert that
+// ends at once.
 func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now time.Time) (changed bool) {
 	for _, f := range found {
 		switch c := find(r.Causes, f.ID); {
@@ -274,7 +279,8 @@ func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (fou
 	return found
 }
 
-// put writes a record unless it has changed since it was read or last written, and updates its revision.
+// put writes a record unless it has changed since it was read or last written, and updates its
+// revision.
 func (k *Keeper) put(ctx context.Context, r *Record) error {
 	c, err := r.Put(r.revision)
 	if err != nil {
@@ -291,7 +297,8 @@ func (k *Keeper) put(ctx context.Context, r *Record) error {
 	return nil
 }
 
-// Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes a cause, which Look resolves.
+// Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes
+// a cause, which Look resolves.
 func (k *Keeper) Test(ctx context.Context, r *Record) error {
 	r.dashboard = k.dashboard
 	m := r.message(test, k.node.Status().ClusterID, k.now())

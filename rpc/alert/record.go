@@ -30,15 +30,17 @@ type Record struct {
 	Problem string    `json:"problem,omitempty"` // why the last attempt failed
 	// Checked is the state time up to which the ended problems of schedules have become causes.
 	Checked task.Time `json:"checked,omitempty"`
-	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes shared one identity.
+	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes
+	// shared one identity.
 	Shared bool `json:"shared,omitempty"`
 
 	revision  uint64
 	dashboard string // see Keeper.LinkTo; set only for a notification
 }
 
-// Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert for all queues also fires if a
-// clock or the cluster's time is wrong, or if backups or the log archive are failing or overdue.
+// Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert
+// for all queues also fires if a clock or the cluster's time is wrong, or if backups or the log
+// archive are failing or overdue.
 type Conditions struct {
 	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
 	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
@@ -74,24 +76,29 @@ type Cause struct {
 	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
 
-	// These describe an unhealthy schedule. Error and Output are set only in notifications. Backup and Archive have a Verdict and Reason.
-	// Failing, Hung and BreakerOpen have all but Schedule and Verdict.
+	// These describe an unhealthy schedule. Error and Output are set only in notifications. Backup
+	// and Archive have a Verdict and Reason. Failing, Hung and BreakerOpen have all but Schedule and
+	// Verdict.
 	Schedule string `json:"schedule,omitempty"`
 	Verdict  string `json:"verdict,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	TaskID   string `json:"task_id,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Output   string `json:"output,omitempty"`
-	// Acknowledgement is set only in notifications, for a cause that is resolved although its problem continues.
+	// Acknowledgement is set only in notifications, for a cause that is resolved although its problem
+	// continues.
 	Acknowledgement *Acknowledgement `json:"acknowledgement,omitempty"`
 
-	// New is set until the receiver knows of the cause. Over is set from its resolution until the receiver knows of that.
+	// New is set until the receiver knows of the cause. Over is set from its resolution until the
+	// receiver knows of that.
 	New  bool `json:"new,omitempty"`
 	Over bool `json:"over,omitempty"`
-	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as of then. Notifications omit both.
+	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as
+	// of then. Notifications omit both.
 	SentAt time.Time `json:"sent_at,omitzero"`
 	Latest task.Time `json:"latest,omitempty"`
-	// Members is the digest of a group's or summary's members. Notifications omit it too. Its Latest is when its members were last named.
+	// Members is the digest of a group's or summary's members. Notifications omit it too. Its Latest
+	// is when its members were last named.
 	Members string `json:"members,omitempty"`
 
 	fingerprint string    // see ScheduleProblem.Fingerprint
@@ -100,7 +107,8 @@ type Cause struct {
 	recovered   bool      // the condition no longer holds
 }
 
-// identity returns the ID of a cause, such as schedule/payroll. A schedule's changing verdict is one cause, but its stop is another.
+// identity returns the ID of a cause, such as schedule/payroll. A schedule's changing verdict is
+// one cause, but its stop is another.
 func (c *Cause) identity() string {
 	id := path.Join(c.Condition, cmp.Or(c.Schedule, c.Queue, c.Member))
 	if c.Verdict == "stopped" {
@@ -240,8 +248,8 @@ func (c *Conditions) covers(queue string) bool {
 // Revision returns the document revision at which the record was read.
 func (r *Record) Revision() uint64 { return r.revision }
 
-// GoOn copies state from the alert that r replaces, so that its causes are still delivered and resolved. If r has no URL, it gets the old
-// one. To another receiver, all causes are new.
+// GoOn copies state from the alert that r replaces, so that its causes are still delivered and
+// resolved. If r has no URL, it gets the old one. To another receiver, all causes are new.
 func (r *Record) GoOn(old *Record) {
 	r.URL = cmp.Or(r.URL, old.URL)
 	if slices.Equal(r.Schedules, old.Schedules) && slices.Equal(r.Queues, old.Queues) {

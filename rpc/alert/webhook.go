@@ -44,7 +44,8 @@ type message struct {
 	At        time.Time `json:"at"`
 	Causes    []Cause   `json:"causes"`
 	Text      string    `json:"text"`
-	// Resolved lists the causes that this message resolves. The status is resolved only if no other cause remains.
+	// Resolved lists the causes that this message resolves. The status is resolved only if no other
+	// cause remains.
 	Resolved []Cause `json:"resolved,omitempty"`
 
 	all       []Cause // includes the recovered and the resolved causes
@@ -96,7 +97,8 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 	}
 	lines := slices.Concat(m.news((*Cause).line), m.section(" still fires:", m.known(), (*Cause).line))
 	m.Text = strings.Join(lines, "\n")
-	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert fires.
+	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert
+	// fires.
 	if holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered }); len(holding) > 0 {
 		m.Causes = holding
 	}
@@ -153,8 +155,9 @@ func (c *Cause) name() string {
 	return strings.ReplaceAll(c.ID, "/", " ")
 }
 
-// newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
-// the server's network. The client therefore follows no redirects, and response bodies are never shown.
+// newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they
+// must not be able to use one to read from the server's network. The client therefore follows no
+// redirects, and response bodies are never shown.
 func newClient(credentials outbound.Credentials, n network.Network) *http.Client {
 	check := func(to netip.Addr) error {
 		if !mayCall(to) {
@@ -173,8 +176,8 @@ func newClient(credentials outbound.Credentials, n network.Network) *http.Client
 	}
 }
 
-// mayCall reports whether a webhook may use an address. It rejects non-unicast addresses, and the link-local and other ranges in which
-// cloud metadata services provide credentials.
+// mayCall reports whether a webhook may use an address. It rejects non-unicast addresses, and the
+// link-local and other ranges in which cloud metadata services provide credentials.
 func mayCall(to netip.Addr) bool {
 	to = to.Unmap()
 	return !to.IsLinkLocalUnicast() && !to.IsMulticast() && !to.IsUnspecified() &&

@@ -22,8 +22,9 @@ import (
 
 // Handlers return plain errors. Only this file converts them to gRPC statuses.
 
-// LeaderHeader is the metadata key for the leader's API address, if it is known. It is sent as a header when a request was forwarded, and
-// as a trailer when a request failed with not_leader. That error's ErrorInfo also has the address, as "leader".
+// LeaderHeader is the metadata key for the leader's API address, if it is known. It is sent as a
+// header when a request was forwarded, and as a trailer when a request failed with not_leader. That
+// error's ErrorInfo also has the address, as "leader".
 const LeaderHeader = "rowlock-leader"
 
 // Retry delays for errors from lower layers.
@@ -207,8 +208,9 @@ func taskStatus(e *Task) *status.Status {
 
 const reasonQuota = "quota_exceeded"
 
-// quotaStatus converts the refusal by a quota. Only the limits that a client can wait for have a retry delay, because clients retry those
-// automatically. They share their reasons with the corresponding limits of tokens and of the cluster.
+// quotaStatus converts the refusal by a quota. Only the limits that a client can wait for have a
+// retry delay, because clients retry those automatically. They share their reasons with the
+// corresponding limits of tokens and of the cluster.
 func quotaStatus(e *task.QuotaError) *status.Status {
 	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
 	if e.Limit == task.LimitRate || e.RetryAfter > 0 {
@@ -253,7 +255,8 @@ func graphStatus(e *InGraph) *status.Status {
 	return withInfo(s.Code(), Reason(s), e.Error(), meta)
 }
 
-// maxMessage limits the text of a status. Errors may quote their input, and gRPC copies the text several times into a header.
+// maxMessage limits the text of a status. Errors may quote their input, and gRPC copies the text
+// several times into a header.
 const maxMessage = 4 << 10
 
 func withInfo(c codes.Code, reason, text string, meta map[string]string) *status.Status {
@@ -294,8 +297,9 @@ func Reason(s *status.Status) string {
 	return ""
 }
 
-// ErrLeaderReplaced ends a request that was forwarded to a leader that went silent and has a successor. Its detail tells clients to retry
-// at the same member, because the next address in their list may be the former leader's.
+// ErrLeaderReplaced ends a request that was forwarded to a leader that went silent and has a
+// successor. Its detail tells clients to retry at the same member, because the next address in
+// their list may be the former leader's.
 var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome", "the leader was replaced, and the outcome of the request is unknown",
 	map[string]string{"retry": "here"}).Err()
 
@@ -323,7 +327,8 @@ func leaderOf(err error) string {
 	return ""
 }
 
-// LeaderTrailer returns metadata with the leader's API address, or nil if err does not have that address.
+// LeaderTrailer returns metadata with the leader's API address, or nil if err does not have that
+// address.
 func LeaderTrailer(err error) metadata.MD {
 	if api := leaderOf(err); api != "" {
 		return metadata.Pairs(LeaderHeader, api)
@@ -331,7 +336,8 @@ func LeaderTrailer(err error) metadata.MD {
 	return nil
 }
 
-// OfService reports whether a status code indicates a failure of the service rather than a mistake by the caller.
+// OfService reports whether a status code indicates a failure of the service rather than a mistake
+// by the caller.
 func OfService(c codes.Code) bool {
 	switch c {
 	case codes.Unknown, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Unimplemented, codes.Internal,
@@ -341,7 +347,8 @@ func OfService(c codes.Code) bool {
 	return false
 }
 
-// IsRefusal reports whether clients conclude from a non-nil error that nothing was applied under the request's ID or sequence.
+// IsRefusal reports whether clients conclude from a non-nil error that nothing was applied under
+// the request's ID or sequence.
 func IsRefusal(err error) bool {
 	s := Status(err)
 	switch s.Code() {

@@ -19,7 +19,8 @@ const (
 	JournalPage = task.MaxEntryValue + 4<<10
 )
 
-// keptValues explains a missing value. It names both causes, because the queue's setting may have changed since the task finished.
+// keptValues explains a missing value. It names both causes, because the queue's setting may have
+// changed since the task finished.
 const keptValues = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
 
 var entryKinds = [...]pb.JournalEntry_Kind{
@@ -218,13 +219,14 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	return CheckLength("", "forget_prefix", w.ForgetPrefix, task.MaxEntryName)
 }
 
-// isPlainSleep reports whether the field backoff says that an entry is not the backoff that its name suggests.
+// isPlainSleep reports whether the field backoff says that an entry is not the backoff that its
+// name suggests.
 func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
 	return backoff != nil && !*backoff && task.NamesBackoff(kind, name)
 }
 
-// LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one. Confirmations are not needed below
-// task.LevelStepRules.
+// LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one.
+// Confirmations are not needed below task.LevelStepRules.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
 	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
 	w.DelayRequested = w.DelayRequested && level >= task.LevelFailureStreaks
@@ -308,8 +310,8 @@ func Suspension(out *task.Outcome, in *pb.Suspension) error {
 	return nil
 }
 
-// MissedSteps returns the names that a task can keep of those that a worker reports. It never fails, because an outcome must not be lost for
-// the sake of a warning.
+// MissedSteps returns the names that a task can keep of those that a worker reports. It never
+// fails, because an outcome must not be lost for the sake of a warning.
 func MissedSteps(names []string, level func() uint32) []string {
 	if len(names) == 0 || level() < task.LevelStepRepairs {
 		return nil
@@ -331,8 +333,8 @@ func CompleteStep(req *pb.CompleteStepRequest) (c *task.CompleteStep, err error)
 	return c, err
 }
 
-// SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It ignores a malformed lease,
-// like any other that is not held, so the error is always nil.
+// SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It
+// ignores a malformed lease, like any other that is not held, so the error is always nil.
 func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) error {
 	for i, t := range in {
 		by := t.GetAddedBy()

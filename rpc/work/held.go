@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// UnlistedFor is how long a lease must be missing from a worker's lists before it is considered undelivered.
+// UnlistedFor is how long a lease must be missing from a worker's lists before it is considered
+// undelivered.
 const UnlistedFor = 5 * time.Second
 
 // lease is an entry in a worker's list of leases.
@@ -38,7 +39,8 @@ func heldLeases(list []*pb.HeldLease) ([]lease, error) {
 	return out, nil
 }
 
-// compare returns the leases that only the state machine has (missing) and those that only the worker lists (foreign).
+// compare returns the leases that only the state machine has (missing) and those that only the
+// worker lists (foreign).
 func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, foreign []lease) {
 	listed := make(map[uint64]task.ID, len(held))
 	for _, h := range held {
@@ -59,7 +61,8 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 	return missing, foreign
 }
 
-// unlisted tracks the leases that are missing from a worker's lists, and which of them are being released as a result.
+// unlisted tracks the leases that are missing from a worker's lists, and which of them are being
+// released as a result.
 type unlisted struct {
 	mu       sync.Mutex // guards the fields below, because a worker may send several lists concurrently
 	checked  time.Time  // when the leases were last examined
@@ -67,7 +70,8 @@ type unlisted struct {
 	released map[uint64]struct{} // kept until the release has been applied
 }
 
-// overdue returns the listed leases that are already being released. The worker received them too late and must not start them.
+// overdue returns the listed leases that are already being released. The worker received them too
+// late and must not start them.
 func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -89,8 +93,8 @@ func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 	return late
 }
 
-// expire records the leases that are missing from a list, and returns those that have been missing for UnlistedFor. The caller must release
-// them.
+// expire records the leases that are missing from a list, and returns those that have been missing
+// for UnlistedFor. The caller must release them.
 func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) []task.LeaseRef {
 	return u.expireAfter(missing, now, UnlistedFor)
 }
@@ -119,8 +123,8 @@ func (u *unlisted) expireAfter(missing []task.LeaseRef, now time.Time, limit tim
 	return lost
 }
 
-// resend returns a copy of tasks without those that are being released. It restarts the clock of the others, because the worker cannot
-// list them before they arrive.
+// resend returns a copy of tasks without those that are being released. It restarts the clock of
+// the others, because the worker cannot list them before they arrive.
 func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -133,8 +137,9 @@ func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	return kept
 }
 
-// markStarted tells the session keeper which tasks have started. A worker death counts only against started tasks. It ignores the
-// foreign leases, because a cluster that started from copied directories issues their tokens for other tasks.
+// markStarted tells the session keeper which tasks have started. A worker death counts only against
+// started tasks. It ignores the foreign leases, because a cluster that started from copied
+// directories issues their tokens for other tasks.
 func (s *Service) markStarted(session uint64, held, foreign []lease) {
 	ignored := make(map[uint64]bool, len(foreign))
 	for _, f := range foreign {
@@ -151,8 +156,8 @@ func (s *Service) markStarted(session uint64, held, foreign []lease) {
 	}
 }
 
-// reconcile compares a worker's list of leases with the state machine's. It releases leases that have been missing for UnlistedFor, and
-// returns the listed leases that the worker does not hold.
+// reconcile compares a worker's list of leases with the state machine's. It releases leases that
+// have been missing for UnlistedFor, and returns the listed leases that the worker does not hold.
 func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign []lease, err error) {
 	var ours []task.LeaseRef
 	known := false
@@ -170,8 +175,8 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 	return foreign, nil
 }
 
-// lose ends leases that their worker does not list. It may have run the tasks and dropped their outcomes, so the leases count as lost,
-// unless they are excused.
+// lose ends leases that their worker does not list. It may have run the tasks and dropped their
+// outcomes, so the leases count as lost, unless they are excused.
 func (s *Service) lose(session uint64, leases []task.LeaseRef) {
 	if len(leases) == 0 {
 		return
@@ -235,7 +240,8 @@ func (s *Service) renewalError(err error) error {
 	return err
 }
 
-// stopping returns the session's leases whose attempts have been asked to stop, and those that are being cancelled gracefully.
+// stopping returns the session's leases whose attempts have been asked to stop, and those that are
+// being cancelled gracefully.
 func (s *Service) stopping(session uint64) (stopping, cancelling []task.LeaseRef) {
 	s.node.Machine(func(m *task.Machine) { stopping, cancelling = m.Stopping(session), m.Cancelling(session) })
 	return stopping, cancelling

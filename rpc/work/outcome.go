@@ -68,7 +68,8 @@ func (s *Service) convertOutcome(o *pb.Outcome) (out task.Outcome, err error) {
 	return out, fault.Invalid("outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
 }
 
-// result checks a task's result. Like suspension, it refuses what the proposer would, because that would fail other outcomes too.
+// result checks a task's result. Like suspension, it refuses what the proposer would, because that
+// would fail other outcomes too.
 func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
 	data, err := s.limits.Result(data, value)
 	if len(data) > message.MaxTaskBytes && s.featureLevel() < raftfsm.LevelLargeEntries {
@@ -95,8 +96,8 @@ func failed(out *task.Outcome, f *pb.Failure) (err error) {
 	return err
 }
 
-// resolveOutcomes looks up the tasks of the outcomes that the state machine rejected. It acknowledges duplicates of a recorded outcome, and
-// refuses the rest.
+// resolveOutcomes looks up the tasks of the outcomes that the state machine rejected. It
+// acknowledges duplicates of a recorded outcome, and refuses the rest.
 func (w *workStream) resolveOutcomes(b *batch) {
 	for i := range b.unresolved {
 		o := &b.unresolved[i]
@@ -110,8 +111,9 @@ func (w *workStream) resolveOutcomes(b *batch) {
 	b.unresolved = b.unresolved[:0]
 }
 
-// recorded returns the task's state if o duplicates its recorded outcome, and otherwise the reason for rejecting o. A stale read is
-// sufficient, because this member has applied the command that found the lease missing.
+// recorded returns the task's state if o duplicates its recorded outcome, and otherwise the reason
+// for rejecting o. A stale read is sufficient, because this member has applied the command that
+// found the lease missing.
 func (s *Service) recorded(ctx context.Context, o *task.Outcome) (state task.State, err error) {
 	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		t, ok, err := v.Task(o.ID)
@@ -144,7 +146,8 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 || t.Errors[len(t.Errors)-1].Step != "" {
 			return false
 		}
-		// A released lease does not use up its attempt number, so the last error may belong to the previous lease. Compare the times too.
+		// A released lease does not use up its attempt number, so the last error may belong to the
+		// previous lease. Compare the times too.
 		last := t.Errors[len(t.Errors)-1]
 		return last.Attempt == t.Attempt && last.At >= t.StartedAt && (last.Cause == task.CauseFailed || last.Cause == task.CausePermanent)
 	case task.OutcomeCrash:
@@ -188,7 +191,8 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
-// unreached returns the data of a snooze that did not reach the handler, or nil if there is none or the cluster cannot record it.
+// unreached returns the data of a snooze that did not reach the handler, or nil if there is none or
+// the cluster cannot record it.
 func (s *Service) unreached(reason string) []byte {
 	if reason == "" || s.featureLevel() < task.LevelUnreached {
 		return nil
@@ -196,7 +200,8 @@ func (s *Service) unreached(reason string) []byte {
 	return []byte(message.Clip(reason))
 }
 
-// keyHold converts the hold of a snooze. It returns nil if there is none or the cluster cannot record it.
+// keyHold converts the hold of a snooze. It returns nil if there is none or the cluster cannot
+// record it.
 func (s *Service) keyHold(in *pb.KeyHold) *task.KeyHold {
 	if in == nil || s.featureLevel() < task.LevelHolds {
 		return nil
@@ -220,7 +225,8 @@ func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.Snooze
 	return &pb.SnoozeResponse{}, err
 }
 
-// releaseKind returns the outcome of a release. A cluster that cannot undo a lease records a plain release.
+// releaseKind returns the outcome of a release. A cluster that cannot undo a lease records a plain
+// release.
 func (s *Service) releaseKind(unstarted bool) task.OutcomeKind {
 	if unstarted && s.featureLevel() >= task.LevelUnstarted {
 		return task.OutcomeUnstarted

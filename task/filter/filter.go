@@ -16,11 +16,11 @@ import (
 const (
 	// MaxText is the maximum length of an expression, in bytes.
 	MaxText = 4 << 10
-	// costLimit is the maximum cost of one evaluation, in CEL's units: about one per step, and one per ten characters that a string
-	// function reads.
+	// costLimit is the maximum cost of one evaluation, in CEL's units: about one per step, and one
+	// per ten characters that a string function reads.
 	costLimit = 200_000
-	// maxPatterns is the expression length up to which regular expressions cannot exceed costLimit, given that the longest string field has
-	// about 4 KiB.
+	// maxPatterns is the expression length up to which regular expressions cannot exceed costLimit,
+	// given that the longest string field has about 4 KiB.
 	maxPatterns = 1 << 10
 	// maxDepth is the maximum nesting depth of an expression.
 	maxDepth = 50
@@ -43,7 +43,8 @@ type Filter struct {
 	readsError bool
 }
 
-// environment returns the CEL environment that all expressions share. Creating it takes a few milliseconds.
+// environment returns the CEL environment that all expressions share. Creating it takes a few
+// milliseconds.
 var environment = sync.OnceValues(func() (*cel.Env, error) {
 	options := []cel.EnvOption{
 		cel.ParserRecursionLimit(maxDepth), cel.ParserExpressionSizeLimit(MaxText), cel.CrossTypeNumericComparisons(true),
@@ -54,12 +55,13 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	return cel.NewEnv(append(options, searchOptions()...)...)
 })
 
-// Compile compiles a boolean expression. An empty expression selects all tasks. Errors give the position of the problem and, where
-// possible, a correction.
+// Compile compiles a boolean expression. An empty expression selects all tasks. Errors give the
+// position of the problem and, where possible, a correction.
 func Compile(text string) (*Filter, error) { return compile(text, true) }
 
-// Stored compiles an expression that some version of this package has already accepted. Unlike Compile, it allows comparisons with unknown
-// state and reason names, so that a stored filter keeps its meaning, and the extra length that OfPlan adds.
+// Stored compiles an expression that some version of this package has already accepted. Unlike
+// Compile, it allows comparisons with unknown state and reason names, so that a stored filter keeps
+// its meaning, and the extra length that OfPlan adds.
 func Stored(text string) (*Filter, error) { return compile(text, false) }
 
 func compile(text string, strict bool) (*Filter, error) {
@@ -136,7 +138,8 @@ func compiles(env *cel.Env, text string) bool {
 	return issues.Err() == nil
 }
 
-// sqlWord matches an SQL operator. It also matches string literals and CEL operators, so that fromSQL leaves their contents unchanged.
+// sqlWord matches an SQL operator. It also matches string literals and CEL operators, so that
+// fromSQL leaves their contents unchanged.
 var sqlWord = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[=!<>]=|<>|=|\b(?i:and|or|not)\b`)
 
 // fromSQL replaces SQL operators with their CEL equivalents.
@@ -222,21 +225,23 @@ func (f *Filter) All() bool { return f == nil || f.program == nil }
 // NeedsPayload reports whether evaluating the expression requires payloads.
 func (f *Filter) NeedsPayload() bool { return f != nil && (f.needs == Payload || len(f.searches) > 0) }
 
-// ReadsContents reports whether the expression refers to payloads or error messages. Searches do not count: see RestrictSearch.
+// ReadsContents reports whether the expression refers to payloads or error messages. Searches do
+// not count: see RestrictSearch.
 func (f *Filter) ReadsContents() bool { return f != nil && (f.needs == Payload || f.readsError) }
 
 // Label returns a label that every matching task has. Its key is empty if no such label is known.
 func (f *Filter) Label() task.Label { return f.quick.label }
 
-// Judge evaluates a filter for one task after another, at a fixed time. It is not safe for concurrent use.
+// Judge evaluates a filter for one task after another, at a fixed time. It is not safe for
+// concurrent use.
 type Judge struct {
 	filter  *Filter
 	subject subject
 	sorted  task.Task // a placeholder task that Chance fills from a task.Sort
 }
 
-// At returns a Judge that evaluates the filter at the given time. The callback over is typically a context's Err method; evaluation stops
-// when it returns an error. A nil filter matches all tasks.
+// At returns a Judge that evaluates the filter at the given time. The callback over is typically a
+// context's Err method; evaluation stops when it returns an error. A nil filter matches all tasks.
 func (f *Filter) At(now task.Time, over func() error) *Judge {
 	if f == nil {
 		f = &Filter{}
@@ -244,7 +249,8 @@ func (f *Filter) At(now task.Time, over func() error) *Judge {
 	return &Judge{filter: f, subject: subject{now: now, searches: f.searches, readable: f.readable, limits: limits{checkCancel: over}}}
 }
 
-// Chance reports whether the tasks described by s all match, cannot match, or must be evaluated individually.
+// Chance reports whether the tasks described by s all match, cannot match, or must be evaluated
+// individually.
 func (j *Judge) Chance(s *task.Sort) task.Chance {
 	if j.filter.program == nil {
 		return task.FullChance
@@ -278,8 +284,9 @@ func (j *Judge) reset(t *task.Task) {
 	s.stopErr = nil
 }
 
-// May reports whether t may match, judging by the quick conditions for the given part. t must contain that part and the parts before it. A
-// call takes a few microseconds, or longer if it reads a long payload.
+// May reports whether t may match, judging by the quick conditions for the given part. t must
+// contain that part and the parts before it. A call takes a few microseconds, or longer if it reads
+// a long payload.
 func (j *Judge) May(t *task.Task, part Part) bool {
 	j.subject.task = t
 	for _, holds := range j.filter.quick.quick[part] {
@@ -303,8 +310,9 @@ func (j *Judge) decided() bool {
 	return j.filter.program == nil || j.filter.quick.complete && len(j.filter.quick.slow) == 0
 }
 
-// Match reports whether t matches. If t lacks a value that the expression reads, such as a label, it does not match unless the rest of the
-// expression determines the result. The only errors are ErrCost and the error of the over function that was passed to At.
+// Match reports whether t matches. If t lacks a value that the expression reads, such as a label,
+// it does not match unless the rest of the expression determines the result. The only errors are
+// ErrCost and the error of the over function that was passed to At.
 func (j *Judge) Match(t *task.Task) (bool, error) {
 	for part := range j.filter.quick.quick {
 		if !j.May(t, Part(part)) {

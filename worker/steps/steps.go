@@ -20,37 +20,44 @@ const MaxValueBytes = journal.MaxValueBytes
 var (
 	// ErrSuspended means that the task has to wait. The handler should return it.
 	ErrSuspended = journal.ErrSuspended
-	// ErrSignalTimeout means that a signal did not arrive in time. If the handler returns it, the task fails permanently.
+	// ErrSignalTimeout means that a signal did not arrive in time. If the handler returns it, the
+	// task fails permanently.
 	ErrSignalTimeout = journal.ErrSignalTimeout
-	// ErrCancelled is the result of a timer, signal or candidate that First cancelled. If the handler returns it, the task fails permanently.
+	// ErrCancelled is the result of a timer, signal or candidate that First cancelled. If the handler
+	// returns it, the task fails permanently.
 	ErrCancelled = journal.ErrLoser
 	// ErrStepTimeout means that the function of a step exceeded its Timeout.
 	ErrStepTimeout = journal.ErrStepTimeout
-	// ErrTaskCancelled is a graceful cancellation. The steps and waits in progress return it, or else the next one, also at every replay.
-	// Later calls work normally, so that the handler can compensate and then return it. See client.Client.CancelGracefully.
+	// ErrTaskCancelled is a graceful cancellation. The steps and waits in progress return it, or else
+	// the next one, also at every replay. Later calls work normally, so that the handler can
+	// compensate and then return it. See client.Client.CancelGracefully.
 	ErrTaskCancelled = journal.ErrTaskCancelled
 )
 
 type (
-	// StepFailedError is the final failure of a step. If the handler returns it, the task fails permanently. From Run, it is plain data that
-	// is the same at every replay, and it wraps no error except ErrStepTimeout:
+	// StepFailedError is the final failure of a step. If the handler returns it, the task fails
+	// permanently. From Run, it is plain data that is the same at every replay, and it wraps no error
+	// except ErrStepTimeout:
 	//   - Name is the step's name, and Message is the error's text.
 	//   - Type is the first exported type in the error's chain, such as "net.OpError".
 	//   - Code is the result of the method ErrorCode() string, if an error in the chain has it.
-	//   - Details is the JSON of the result of the method ErrorDetails() any, likewise. It is empty if that exceeds 16 KiB.
+	//   - Details is the JSON of the result of the method ErrorDetails() any, likewise. It is empty
+	//     if that exceeds 16 KiB.
 	StepFailedError = journal.StepFailedError
-	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's Name, task ID and error Message. If
-	// the handler returns it, the task fails permanently.
+	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's
+	// Name, task ID and error Message. If the handler returns it, the task fails permanently.
 	ChildFailedError = journal.ChildFailedError
 )
 
-// Run returns the recorded value of the named step. If there is none, it runs fn and returns once its value is durable. fn runs at least
-// once, and never again after that. The value is always decoded from its encoding, so the first run and a replay return the same. fn must
-// not call functions of this package, except IdempotencyKey.
+// Run returns the recorded value of the named step. If there is none, it runs fn and returns once
+// its value is durable. fn runs at least once, and never again after that. The value is always
+// decoded from its encoding, so the first run and a replay return the same. fn must not call
+// functions of this package, except IdempotencyKey.
 //
-// If fn fails, the step is retried with the task's attempts and backoff. Run returns a *StepFailedError only if the error is
-// worker.Permanent, is listed with Final or FinalIf, or has used up the attempts. worker.RetryAfter extends a delay, and worker.Snooze is
-// returned unchanged. An attempt that would outlast the task's timeout fails shortly before it.
+// If fn fails, the step is retried with the task's attempts and backoff. Run returns a
+// *StepFailedError only if the error is worker.Permanent, is listed with Final or FinalIf, or has
+// used up the attempts. worker.RetryAfter extends a delay, and worker.Snooze is returned unchanged.
+// An attempt that would outlast the task's timeout fails shortly before it.
 func Run[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
 	return step(ctx, name, fn, optionsOf(ctx, true, options))
 }
@@ -60,7 +67,8 @@ func Exec(ctx context.Context, name string, fn func(context.Context) error, opti
 	return do(ctx, name, fn, optionsOf(ctx, true, options))
 }
 
-// Step is like Run, but returns every error of fn unless it has MaxAttempts. The reference for durable steps has its rules.
+// Step is like Run, but returns every error of fn unless it has MaxAttempts. The reference for
+// durable steps has its rules.
 //
 // Deprecated: Use Run, whose failures do not depend on what the handler does next.
 func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
@@ -99,29 +107,34 @@ func do(ctx context.Context, name string, fn func(context.Context) error, o jour
 	return err
 }
 
-// Patched reports whether the task takes the new path of a change to its handler. It returns false if the task has already passed this
-// place: its journal has entries that the handler created, and that this attempt has not reached yet. The answer is recorded, so every later
-// call with the name returns it. The name has at most 248 bytes.
+// Patched reports whether the task takes the new path of a change to its handler. It returns false
+// if the task has already passed this place: its journal has entries that the handler created, and
+// that this attempt has not reached yet. The answer is recorded, so every later call with the name
+// returns it. The name has at most 248 bytes.
 //
-// The entries of a concurrent branch count too, so call Patched before the branches start. Open checkpoints before the call.
+// The entries of a concurrent branch count too, so call Patched before the branches start. Open
+// checkpoints before the call.
 func Patched(ctx context.Context, name string) (bool, error) { return journal.Patched(ctx, name) }
 
-// Now is a step that returns the time of its first run, in UTC and in whole milliseconds. It reads the clock that sleeps use: that of the
-// servers, or the simulated one of package workertest.
+// Now is a step that returns the time of its first run, in UTC and in whole milliseconds. It reads
+// the clock that sleeps use: that of the servers, or the simulated one of package workertest.
 func Now(ctx context.Context, name string) (time.Time, error) { return journal.Now(ctx, name) }
 
-// RegisterSentinels is needed only by Step, for sentinels that an error matches through its own Is method instead of wrapping them.
-// It makes errors.Is give the same result for a replay. The sentinels of packages context, io/fs and client are registered.
+// RegisterSentinels is needed only by Step, for sentinels that an error matches through its own Is
+// method instead of wrapping them. It makes errors.Is give the same result for a replay. The
+// sentinels of packages context, io/fs and client are registered.
 func RegisterSentinels(sentinels ...error) { errorrecord.Register(sentinels...) }
 
-// Shield runs fn, which may use steps and waits, and delivers no graceful cancellation to the task meanwhile. Use it for a cleanup, whose
-// first step would otherwise return ErrTaskCancelled. The cancellation's deadline still applies.
+// Shield runs fn, which may use steps and waits, and delivers no graceful cancellation to the task
+// meanwhile. Use it for a cleanup, whose first step would otherwise return ErrTaskCancelled. The
+// cancellation's deadline still applies.
 func Shield(ctx context.Context, fn func() error) error { return journal.Shield(ctx, fn) }
 
-// IdempotencyKey returns a key that is the same in every attempt and rerun of the task: "TASK_ID/NAME", or "TASK_ID.ITERATION/NAME" after a
-// checkpoint has forgotten the name. Pass it to other systems, because a step runs again if its worker dies before the result is recorded.
-// Keys are unique only within one cluster, so add a prefix of your own if several clusters call the same system. It returns "" outside a
-// handler.
+// IdempotencyKey returns a key that is the same in every attempt and rerun of the task:
+// "TASK_ID/NAME", or "TASK_ID.ITERATION/NAME" after a checkpoint has forgotten the name. Pass it to
+// other systems, because a step runs again if its worker dies before the result is recorded. Keys
+// are unique only within one cluster, so add a prefix of your own if several clusters call the same
+// system. It returns "" outside a handler.
 func IdempotencyKey(ctx context.Context, name string) string {
 	j := journal.From(ctx)
 	if j == nil {
@@ -130,19 +143,24 @@ func IdempotencyKey(ctx context.Context, name string) string {
 	return j.IdempotencyKey(name)
 }
 
-// Stream returns a writer for a preview of a step's result, such as the answer of a language model, which client.Client.Stream reads while
-// the step runs. ctx must be the context of the step's function; otherwise, and after the function has returned, the text is discarded.
-// Write UTF-8. Writes never block or fail, and are safe for concurrent use. The first 1 MiB of each run of the function is sent.
+// Stream returns a writer for a preview of a step's result, such as the answer of a language model,
+// which client.Client.Stream reads while the step runs. ctx must be the context of the step's
+// function; otherwise, and after the function has returned, the text is discarded. Write UTF-8.
+// Writes never block or fail, and are safe for concurrent use. The first 1 MiB of each run of the
+// function is sent.
 func Stream(ctx context.Context) io.Writer { return journal.Stream(ctx) }
 
-// Parallel runs branches concurrently, each with its own context, and returns when all have returned. A branch that waits does not stop
-// the others. If any branch fails, Parallel returns the joined errors, and a waiting branch does not continue unless a retry
-// undoes the failure. Otherwise, it returns ErrSuspended if any branch waits, and the task resumes when the first of them can continue.
+// Parallel runs branches concurrently, each with its own context, and returns when all have
+// returned. A branch that waits does not stop the others. If any branch fails, Parallel returns the
+// joined errors, and a waiting branch does not continue unless a retry undoes the failure.
+// Otherwise, it returns ErrSuspended if any branch waits, and the task resumes when the first of
+// them can continue.
 func Parallel(ctx context.Context, branches ...func(context.Context) error) error {
 	return journal.Parallel(ctx, branches)
 }
 
-// Cursor is a checkpoint: a value that a long loop overwrites as it advances. It is safe for concurrent use.
+// Cursor is a checkpoint: a value that a long loop overwrites as it advances. It is safe for
+// concurrent use.
 type Cursor[T any] struct {
 	name       string
 	checkpoint *journal.Checkpoint
@@ -177,16 +195,18 @@ type SaveOption func(*saveOptions)
 
 type saveOptions struct{ forget []string }
 
-// Forget removes, in the same write, the entries whose names start with prefix, so that the names can be used again. It keeps the cursor
-// itself, and messages and signals that the handler has not received. The steps with the prefix get new idempotency keys. An endless loop
-// needs it to stay within the journal's limits.
+// Forget removes, in the same write, the entries whose names start with prefix, so that the names
+// can be used again. It keeps the cursor itself, and messages and signals that the handler has not
+// received. The steps with the prefix get new idempotency keys. An endless loop needs it to stay
+// within the journal's limits.
 func Forget(prefix string) SaveOption {
 	return func(o *saveOptions) { o.forget = append(o.forget, prefix) }
 }
 
-// Save overwrites the value, and returns once it is durable. Call it after the work that the value covers. If ctx is done, as at a
-// shutdown, Save still tries to write, and then returns the context's error. If the handler has not called Value, a replay does not repeat
-// the saves of earlier attempts.
+// Save overwrites the value, and returns once it is durable. Call it after the work that the value
+// covers. If ctx is done, as at a shutdown, Save still tries to write, and then returns the
+// context's error. If the handler has not called Value, a replay does not repeat the saves of
+// earlier attempts.
 func (c *Cursor[T]) Save(ctx context.Context, value T, options ...SaveOption) error {
 	var o saveOptions
 	for _, option := range options {

@@ -33,7 +33,8 @@ const (
 	defaultBusyTimeout = 24 * time.Hour
 	// errorBody is the number of bytes of a response body that are included in the error.
 	errorBody = 2 << 10
-	// drainBytes is the maximum number of bytes that are read and discarded so that the connection can be reused.
+	// drainBytes is the maximum number of bytes that are read and discarded so that the connection
+	// can be reused.
 	drainBytes = 256 << 10
 	// maxIdle is the number of idle connections that are kept.
 	maxIdle = 100
@@ -45,36 +46,40 @@ type Config struct {
 	URL string
 	// Header is added to each request.
 	Header http.Header
-	// SecretFile holds secrets of the form whsec_BASE64, one per line. Each request is signed with all of them, as the Standard Webhooks
-	// specification describes, and its webhook-id is the task ID. This and the following files are read for each request, so they can be
-	// rotated.
+	// SecretFile holds secrets of the form whsec_BASE64, one per line. Each request is signed with
+	// all of them, as the Standard Webhooks specification describes, and its webhook-id is the task
+	// ID. This and the following files are read for each request, so they can be rotated.
 	SecretFile string
 	// HeaderFile holds headers to add to each request, one "Name: value" per line.
 	HeaderFile string
-	// CAFile holds the CAs to trust instead of the system's. CertFile and KeyFile hold a client certificate and its key. They are in PEM
-	// format, and cannot be combined with Client.
+	// CAFile holds the CAs to trust instead of the system's. CertFile and KeyFile hold a client
+	// certificate and its key. They are in PEM format, and cannot be combined with Client.
 	CAFile, CertFile, KeyFile string
-	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks that cannot be sent. See the package
-	// documentation. Set it if the worker has no other handler.
+	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks that
+	// cannot be sent. See the package documentation. Set it if the worker has no other handler.
 	PauseWorker bool
-	// HoldKey makes a 429 response hold the task's fair key for Retry-After, as worker.HoldKey does, instead of slowing the worker down.
-	// Set it if the endpoint responds with 429 for one customer at a time. It has no effect on a task without a fair key or older than
-	// Patience, or below feature level 9.
+	// HoldKey makes a 429 response hold the task's fair key for Retry-After, as worker.HoldKey does,
+	// instead of slowing the worker down. Set it if the endpoint responds with 429 for one customer
+	// at a time. It has no effect on a task without a fair key or older than Patience, or below
+	// feature level 9.
 	HoldKey bool
-	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again. The default is unlimited.
+	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again.
+	// The default is unlimited.
 	MaxOutage time.Duration
-	// Timeout limits each request. The default is the task's timeout, which always applies, or 5 min if the task has none.
+	// Timeout limits each request. The default is the task's timeout, which always applies, or 5 min
+	// if the task has none.
 	Timeout time.Duration
 	// Snooze is the delay for a 429 or 503 response without Retry-After. The default is 30 s.
 	Snooze time.Duration
-	// Patience is the task age up to which 429 and 503 snooze the task; after that, they are failures. The default is 24 h, and a negative
-	// value is unlimited.
+	// Patience is the task age up to which 429 and 503 snooze the task; after that, they are
+	// failures. The default is 24 h, and a negative value is unlimited.
 	Patience time.Duration
-	// BusyStatus lists further status codes, from 400 to 599, to treat like 429 and 503. The task is sent again without using an attempt,
-	// so list a code only if it means that the handler did not run, or if the handler is idempotent.
+	// BusyStatus lists further status codes, from 400 to 599, to treat like 429 and 503. The task is
+	// sent again without using an attempt, so list a code only if it means that the handler did not
+	// run, or if the handler is idempotent.
 	BusyStatus []int
-	// Client sends the requests. The default has one connection per handler. Redirects are followed only if it has a CheckRedirect, because
-	// most redirects turn a POST into a GET without a body.
+	// Client sends the requests. The default has one connection per handler. Redirects are followed
+	// only if it has a CheckRedirect, because most redirects turn a POST into a GET without a body.
 	Client *http.Client
 	// Now is the clock used for a Retry-After date. The default is time.Now.
 	Now func() time.Time
@@ -208,8 +213,9 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 	return e.observeStatus(resp.StatusCode), e.outcome(t, resp, body, hide)
 }
 
-// readBody reads enough of a response to tell whether it exceeds worker.ResultLimit, and decompresses it if decode is set. It returns
-// invalid gzip data unchanged, because an error would repeat a task that has succeeded.
+// readBody reads enough of a response to tell whether it exceeds worker.ResultLimit, and
+// decompresses it if decode is set. It returns invalid gzip data unchanged, because an error would
+// repeat a task that has succeeded.
 func readBody(resp *http.Response, decode bool) ([]byte, error) {
 	const limit = worker.ResultLimit + 1
 	if !decode || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
@@ -244,8 +250,8 @@ func (c Config) setHeader(h http.Header, t *worker.RawTask) {
 	}
 }
 
-// headerValue percent-encodes control characters, which a header cannot contain. Older servers accepted them in kinds, and every attempt of
-// such a task would otherwise fail.
+// headerValue percent-encodes control characters, which a header cannot contain. Older servers
+// accepted them in kinds, and every attempt of such a task would otherwise fail.
 func headerValue(s string) string {
 	var out strings.Builder
 	for i := range len(s) {
@@ -258,7 +264,8 @@ func headerValue(s string) string {
 	return out.String()
 }
 
-// outcome converts the response to a handler error. hide removes secrets from text that the endpoint has sent.
+// outcome converts the response to a handler error. hide removes secrets from text that the
+// endpoint has sent.
 func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hide func(string) string) error {
 	code := resp.StatusCode
 	switch {
@@ -291,7 +298,8 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hid
 	return err
 }
 
-// holdsKey reports whether a status code holds the task's fair key. If no hold protects the endpoint, the worker must slow down.
+// holdsKey reports whether a status code holds the task's fair key. If no hold protects the
+// endpoint, the worker must slow down.
 func (c Config) holdsKey(ctx context.Context, t *worker.RawTask, code int) bool {
 	if !c.HoldKey || code != http.StatusTooManyRequests || t.FairKey == "" || !c.snoozes(t, code) {
 		return false
@@ -310,8 +318,9 @@ func (c Config) isBusy(code int) bool {
 	return code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable || slices.Contains(c.BusyStatus, code)
 }
 
-// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). The minimum keeps an endpoint that responds
-// with 0, or with a date from a slow clock, from receiving the same task in a tight loop.
+// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). The
+// minimum keeps an endpoint that responds with 0, or with a date from a slow clock, from receiving
+// the same task in a tight loop.
 func (c Config) retryAfter(value string) time.Duration {
 	if s, err := strconv.ParseFloat(value, 64); (err == nil || errors.Is(err, strconv.ErrRange)) && !math.IsNaN(s) {
 		return time.Duration(min(max(s, minRetryAfter.Seconds()), maxSnooze.Seconds()) * float64(time.Second))
@@ -322,7 +331,8 @@ func (c Config) retryAfter(value string) time.Duration {
 	return min(c.Snooze, maxSnooze)
 }
 
-// setRelated sets the headers that identify the task's schedule and batch, and the dead letter that a failure task reports.
+// setRelated sets the headers that identify the task's schedule and batch, and the dead letter that
+// a failure task reports.
 func setRelated(h http.Header, r *worker.Related) {
 	if r.Schedule != "" {
 		h.Set("X-Rowlock-Schedule", r.Schedule)
@@ -346,7 +356,8 @@ func setRelated(h http.Header, r *worker.Related) {
 // maxErrorHeader keeps a request within the 8 KiB of headers that common servers accept.
 const maxErrorHeader = 2 << 10
 
-// escapeError percent-encodes an error message, which may have several lines. It keeps the end of a long message, which has the cause.
+// escapeError percent-encodes an error message, which may have several lines. It keeps the end of a
+// long message, which has the cause.
 func escapeError(message string) string {
 	for escaped := url.PathEscape(message); ; escaped = url.PathEscape(message) {
 		if len(escaped) <= maxErrorHeader {

@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The servers' conversions between the API and the state machine would link their storage, so these are the few that a journal needs.
+// The servers' conversions between the API and the state machine would link their storage, so these
+// are the few that a journal needs.
 
 var (
 	kinds = []pb.JournalEntry_Kind{
@@ -56,8 +57,9 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 	return w
 }
 
-// standIn returns the task that represents a child in the state machine. It has the options that decide whether the child is accepted, and
-// whether it waits for others. All stand-ins share a queue, so their keys include the child's.
+// standIn returns the task that represents a child in the state machine. It has the options that
+// decide whether the child is accepted, and whether it waits for others. All stand-ins share a
+// queue, so their keys include the child's.
 func standIn(child *pb.NewTask) *task.NewTask {
 	t := &task.NewTask{Queue: childQueue, Kind: "test"}
 	if key := child.GetUniqueKey(); key != "" {
@@ -85,7 +87,8 @@ func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
 	return out
 }
 
-// view converts an entry. A child's ID is derived from its parent's, so that it is unique among all descendants. The caller holds mu.
+// view converts an entry. A child's ID is derived from its parent's, so that it is unique among all
+// descendants. The caller holds mu.
 func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
 		Number: e.Number, Position: e.Position, Kind: kinds[e.Kind], Name: e.Name, State: states[e.State], Revision: e.Revision,

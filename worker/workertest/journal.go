@@ -17,8 +17,9 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
-// safe for concurrent use, so signals can also be sent during a run. The zero value is empty.
+// Journal is the journal of one task, with a simulated clock. Pass it to several runs with
+// UseJournal to test retries and deploys. It is safe for concurrent use, so signals can also be
+// sent during a run. The zero value is empty.
 type Journal struct {
 	streams streams
 
@@ -34,7 +35,8 @@ type Journal struct {
 	// attempt is the view of the latest attempt, if any.
 	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
-	// The latest attempt has the limit maxAttempts and follows a number of failures, of which the first forgiven preceded the last progress.
+	// The latest attempt has the limit maxAttempts and follows a number of failures, of which the
+	// first forgiven preceded the last progress.
 	maxAttempts, failures, forgiven int
 }
 
@@ -53,13 +55,15 @@ func (j *Journal) lock() *machine {
 	return j.machine
 }
 
-// Signal sends a signal now, with a payload as for client.Client.Signal. It reports whether the task already had the signal, and returns
-// client.ErrSignalTooLate if its wait has timed out or was cancelled.
+// Signal sends a signal now, with a payload as for client.Client.Signal. It reports whether the
+// task already had the signal, and returns client.ErrSignalTooLate if its wait has timed out or was
+// cancelled.
 func (j *Journal) Signal(name string, payload any) (duplicate bool, err error) {
 	return j.sendNow(task.Signal{Name: name}, payload)
 }
 
-// Send sends a message now, as client.Client.Send does. messageID may be empty. It reports whether the task already had the message.
+// Send sends a message now, as client.Client.Send does. messageID may be empty. It reports whether
+// the task already had the message.
 func (j *Journal) Send(mailbox string, payload any, messageID string) (duplicate bool, err error) {
 	return j.sendNow(task.Signal{Name: mailbox, MessageID: cmp.Or(messageID, rand.Text())}, payload)
 }
@@ -136,7 +140,8 @@ func (j *Journal) Steps() (steps []client.Step) {
 	return steps
 }
 
-// result returns the journal as the servers show it after an outcome. The sleeps and waits of a finished task end with it.
+// result returns the journal as the servers show it after an outcome. The sleeps and waits of a
+// finished task end with it.
 func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled bool) {
 	steps = j.Steps()
 	m := j.lock()
@@ -185,8 +190,8 @@ func (j *Journal) lease(t *worker.RawTask, backoff *pb.Backoff, attempt *journal
 	}
 }
 
-// attemptsLeft returns how many attempts may still fail. The test chooses the attempt's number and the limit, and the machine decides what
-// is progress. The caller holds mu.
+// attemptsLeft returns how many attempts may still fail. The test chooses the attempt's number and
+// the limit, and the machine decides what is progress. The caller holds mu.
 func (j *Journal) attemptsLeft() *uint32 {
 	switch t, _ := j.machine.Task(j.machine.id); {
 	case j.maxAttempts <= 0:
@@ -224,7 +229,8 @@ func (j *Journal) noteDelivery() {
 	}
 }
 
-// finish reports the outcome of an attempt. A task that has ended keeps its lease, so that the test can still run or repair it.
+// finish reports the outcome of an attempt. A task that has ended keeps its lease, so that the test
+// can still run or repair it.
 func (j *Journal) finish(outcome worker.Outcome, suspension func() *pb.Suspension) {
 	m := j.lock()
 	defer j.mu.Unlock()
@@ -247,8 +253,8 @@ func (j *Journal) schedule(d time.Duration, apply func()) {
 	j.events = append(j.events, event{m.elapsed + d, apply})
 }
 
-// poll applies the events that are due, and reports whether the suspended task can continue. If it cannot, next is the time of its next
-// event or deadline.
+// poll applies the events that are due, and reports whether the suspended task can continue. If it
+// cannot, next is the time of its next event or deadline.
 func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 	m := j.lock()
 	defer j.mu.Unlock()

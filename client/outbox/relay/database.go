@@ -6,7 +6,8 @@ import (
 	"errors"
 )
 
-// database is the relay's view of a program's pool. It holds a connection only during a statement or a transaction.
+// database is the relay's view of a program's pool. It holds a connection only during a statement
+// or a transaction.
 type database struct {
 	pool *sql.DB
 	tx   *sql.Tx            // nil outside a transaction
@@ -55,8 +56,9 @@ func scan(rows *sql.Rows) ([]string, error) {
 	return text, err
 }
 
-// Begin starts a transaction that outlives ctx. database/sql uses one context for a whole transaction, so Begin creates a separate one.
-// Begin and Commit cancel that context if their ctx is done before they return.
+// Begin starts a transaction that outlives ctx. database/sql uses one context for a whole
+// transaction, so Begin creates a separate one. Begin and Commit cancel that context if their ctx
+// is done before they return.
 func (d *database) Begin(ctx context.Context) (err error) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, end)()

@@ -1,5 +1,6 @@
-// Package relay runs the relay of 'rowlock outbox' in a Go program, with the program's own database and client. Each committed row of an
-// outbox table becomes exactly one task, in order for its key, and is then deleted, even if the program is killed in between.
+// Package relay runs the relay of 'rowlock outbox' in a Go program, with the program's own database
+// and client. Each committed row of an outbox table becomes exactly one task, in order for its key,
+// and is then deleted, even if the program is killed in between.
 //
 //	r, err := relay.New(ctx, db, c, relay.Config{Table: outbox.SQLite})
 //	if err != nil {
@@ -7,7 +8,8 @@
 //	}
 //	go r.Run(ctx)
 //
-// The package works with any database/sql driver for PostgreSQL or SQLite, and links none. See docs/guides/outbox.md.
+// The package works with any database/sql driver for PostgreSQL or SQLite, and links none. See
+// docs/guides/outbox.md.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 package relay
@@ -30,19 +32,20 @@ import (
 
 // Config configures a Relay. The zero value relays the default table of a PostgreSQL database.
 type Config struct {
-	// Table is the outbox table, whose type is the kind of database, such as [outbox.SQLite]. The default is [outbox.Default].
+	// Table is the outbox table, whose type is the kind of database, such as [outbox.SQLite]. The
+	// default is [outbox.Default].
 	Table outbox.AnyTable
 	// PollInterval is how often an idle relay looks for rows. The default is 1 s.
 	PollInterval time.Duration
-	// Timeout limits how long a statement may run and, in PostgreSQL, how long a stalled relay may hold row locks. It must be between 1 s
-	// and 24 h. The default is 30 s.
+	// Timeout limits how long a statement may run and, in PostgreSQL, how long a stalled relay may
+	// hold row locks. It must be between 1 s and 24 h. The default is 30 s.
 	Timeout time.Duration
 	// Logger receives failures and rejected rows. By default, warnings go to standard error.
 	Logger *slog.Logger
 }
 
-// Relay enqueues the rows of an outbox table. It is safe for concurrent use, and several relays can share a table if their clients' tokens
-// have the same name.
+// Relay enqueues the rows of an outbox table. It is safe for concurrent use, and several relays can
+// share a table if their clients' tokens have the same name.
 type Relay struct {
 	db      *sql.DB
 	tasks   rowlockv1.TaskServiceClient
@@ -50,8 +53,8 @@ type Relay struct {
 	monitor *engine.Monitor
 }
 
-// New validates the configuration and checks that the database has the table. The relay applies the codec of c, but not its middleware. It
-// closes neither db nor c.
+// New validates the configuration and checks that the database has the table. The relay applies the
+// codec of c, but not its middleware. It closes neither db nor c.
 func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Relay, error) {
 	if config.Table == nil {
 		config.Table = outbox.Default
@@ -82,15 +85,18 @@ func (r *Relay) engine() *engine.Relay {
 	}
 }
 
-// Run relays rows until ctx is cancelled, and then takes up to three seconds to finish its batch. It logs and retries all failures. Wait for
-// it to return before you close the client or the database.
+// Run relays rows until ctx is cancelled, and then takes up to three seconds to finish its batch.
+// It logs and retries all failures. Wait for it to return before you close the client or the
+// database.
 func (r *Relay) Run(ctx context.Context) { r.engine().Run(ctx) }
 
-// Stats returns what Run or Drain last knew about the table, without reading it. Package client/outbox/metrics exports these figures.
+// Stats returns what Run or Drain last knew about the table, without reading it. Package
+// client/outbox/metrics exports these figures.
 func (r *Relay) Stats() outbox.Stats { return r.monitor.Stats() }
 
-// Drain relays the rows that are due, for a test or a short program, and returns how many were enqueued and rejected. A rejected row stays
-// in the table with its error. Drain does not wait for room in a full queue, and stops at a failure of the database or the servers.
+// Drain relays the rows that are due, for a test or a short program, and returns how many were
+// enqueued and rejected. A rejected row stays in the table with its error. Drain does not wait for
+// room in a full queue, and stops at a failure of the database or the servers.
 func (r *Relay) Drain(ctx context.Context) (enqueued, rejected int, err error) {
 	done, err := r.engine().Once(ctx)
 	if err != nil {

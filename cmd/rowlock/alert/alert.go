@@ -139,8 +139,9 @@ func parsePercent(text string) (float64, error) {
 	return percent / 100, nil
 }
 
-// readURL reads the webhook URL from a file, or from stdin for "-". It returns "" if file is empty. There is no flag for the URL itself,
-// because the URL is a secret and would be saved in the shell history.
+// readURL reads the webhook URL from a file, or from stdin for "-". It returns "" if file is empty.
+// There is no flag for the URL itself, because the URL is a secret and would be saved in the shell
+// history.
 func readURL(p *cli.Program, file string) (string, error) {
 	var text []byte
 	var err error

@@ -124,7 +124,8 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	l.result.After = end.Index
 	l.result.Index = end.Index
 	l.result.StateTime = time.UnixMicro(end.StateTime).UTC()
-	// NoteArchived commits an entry, which advances the state time. The archive then covers the time up to now, even on an idle cluster.
+	// NoteArchived commits an entry, which advances the state time. The archive then covers the time
+	// up to now, even on an idle cluster.
 	if _, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: end.Index}); err != nil {
 		return err
 	}
@@ -142,7 +143,8 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	return err
 }
 
-// findChainEnd returns the position after which archiving resumes. The destination must have a full backup of the current timeline.
+// findChainEnd returns the position after which archiving resumes. The destination must have a full
+// backup of the current timeline.
 func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err error) {
 	lines, err := logarchive.List(ctx, l.to, l.result.ClusterID)
 	if err != nil {
@@ -159,7 +161,8 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 		l.result.ClusterID, l.result.Timeline, l.to, l.to)
 }
 
-// warnOfNewRecipients warns if no full backup has the command's recipients, who can restore nothing from log archives alone.
+// warnOfNewRecipients warns if no full backup has the command's recipients, who can restore nothing
+// from log archives alone.
 func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.Line) {
 	if len(l.options.Recipients) == 0 {
 		return
@@ -173,8 +176,9 @@ func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.L
 		"run 'rowlock backup save' with the same keys\n", l.to)
 }
 
-// resumePoint returns the position after which archiving resumes on a timeline. It prefers the end of the last log archive, so that a newer
-// full backup leaves no gap in the archived log. If the members no longer have those entries, it resumes after that backup.
+// resumePoint returns the position after which archiving resumes on a timeline. It prefers the end
+// of the last log archive, so that a newer full backup leaves no gap in the archived log. If the
+// members no longer have those entries, it resumes after that backup.
 func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, keys archive.Keys) (logarchive.Link, error) {
 	sound, spoilt, err := line.Sound(ctx, l.to, keys)
 	if err != nil {
@@ -218,8 +222,9 @@ func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, key
 	return end, err
 }
 
-// checkSameHistory checks that a log archive matches the cluster's log. Indexes and terms are not enough, because a copy of the cluster can
-// have different entries at the same positions. The check passes if the members no longer have the entries.
+// checkSameHistory checks that a log archive matches the cluster's log. Indexes and terms are not
+// enough, because a copy of the cluster can have different entries at the same positions. The check
+// passes if the members no longer have the entries.
 func (l *logShipper) checkSameHistory(ctx context.Context, m archive.Manifest) error {
 	if m.Kind != archive.Log {
 		return nil
@@ -236,7 +241,8 @@ func (l *logShipper) checkSameHistory(ctx context.Context, m archive.Manifest) e
 		"otherwise use an empty destination", m.Name(), l.result.ClusterID, l.to)
 }
 
-// read implements logarchive.Log by fetching entries from the cluster. It stops at the applied index in the first response.
+// read implements logarchive.Log by fetching entries from the cluster. It stops at the applied
+// index in the first response.
 func (l *logShipper) read(ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error) error {
 	l.appliedIndex = 0
 	for bytes > 0 {

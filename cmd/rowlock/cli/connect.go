@@ -122,7 +122,8 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 	})
 }
 
-// Ask runs body with a client that is configured from cmd's flags and settings. It serves shell completion, where cmd itself is not run.
+// Ask runs body with a client that is configured from cmd's flags and settings. It serves shell
+// completion, where cmd itself is not run.
 func (p *Program) Ask(ctx context.Context, cmd *cobra.Command, body func(ctx context.Context, c *Connection) error) error {
 	if err := p.ResolveSettings(cmd); err != nil {
 		return err
@@ -181,8 +182,8 @@ func (f *ClientFlags) Config() (client.Config, error) {
 	return config, err
 }
 
-// isNoResponse reports whether a connection error means that the peer sent nothing, as opposed to responding in a protocol other than
-// HTTP/2.
+// isNoResponse reports whether a connection error means that the peer sent nothing, as opposed to
+// responding in a protocol other than HTTP/2.
 func isNoResponse(message string) bool {
 	return strings.Contains(message, "i/o timeout") || strings.Contains(message, "deadline exceeded") ||
 		strings.Contains(message, "use of closed network connection")
@@ -191,7 +192,8 @@ func isNoResponse(message string) bool {
 // maxWaitTaskDuration is the longest time for which the server holds a WaitTask request.
 const maxWaitTaskDuration = time.Minute
 
-// invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name the flags that can fix them.
+// invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name
+// the flags that can fix them.
 func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	f.warnEncryptedFilter(request)
 	f.p.addLease(request)
@@ -233,8 +235,8 @@ func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply 
 // probeTimeout limits a connection attempt that only tests an address.
 const probeTimeout = 3 * time.Second
 
-// checkReachable fails at once if none of the addresses accepts a connection. The SDK would keep retrying, which suits a service but
-// not an interactive command.
+// checkReachable fails at once if none of the addresses accepts a connection. The SDK would keep
+// retrying, which suits a service but not an interactive command.
 func (f *ClientFlags) checkReachable(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: probeTimeout}
 	var problem error
@@ -253,7 +255,8 @@ func (f *ClientFlags) checkReachable(ctx context.Context) error {
 		"no server at %s (%s): start one with 'rowlock dev', or set --addr or ROWLOCK_ADDR", strings.Join(f.addrs, ", "), Cause(problem))
 }
 
-// Cause returns the text of the innermost error that err wraps, which is usually the operating system's message.
+// Cause returns the text of the innermost error that err wraps, which is usually the operating
+// system's message.
 func Cause(err error) string {
 	for {
 		next := errors.Unwrap(err)

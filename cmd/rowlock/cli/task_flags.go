@@ -179,8 +179,9 @@ func (t *TaskFlags) setGiveUpAndCost(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// ReadPayload returns the payload that a --payload value specifies: JSON, @file, or - for stdin. raw disables JSON validation. It reads at
-// most one byte more than the size limit, which is enough to detect an oversized payload.
+// ReadPayload returns the payload that a --payload value specifies: JSON, @file, or - for stdin.
+// raw disables JSON validation. It reads at most one byte more than the size limit, which is enough
+// to detect an oversized payload.
 func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	var source io.Reader
 	switch {
@@ -234,7 +235,8 @@ func jsonPayload(payload []byte, source string) ([]byte, error) {
 	return text, nil
 }
 
-// dependencyFlags specify dependencies on outcomes other than success, and what happens when a required parent fails.
+// dependencyFlags specify dependencies on outcomes other than success, and what happens when a
+// required parent fails.
 type dependencyFlags struct {
 	failure, end []string
 	cancel       bool

@@ -1,4 +1,5 @@
-// Package outbox implements 'rowlock outbox', which enqueues the rows of a PostgreSQL outbox table as tasks.
+// Package outbox implements 'rowlock outbox', which enqueues the rows of a PostgreSQL outbox table
+// as tasks.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package outbox

@@ -20,7 +20,8 @@ import (
 // targetUsage ends the usage line of a command with targetFlags.
 const targetUsage = " QUEUE (--fair-key KEY | --kind KIND | --whole-queue)"
 
-// single is a string flag that cannot be repeated. Keeping only the last value would silently leave the other keys unchanged.
+// single is a string flag that cannot be repeated. Keeping only the last value would silently leave
+// the other keys unchanged.
 type single string
 
 func (s *single) String() string { return string(*s) }
@@ -34,7 +35,8 @@ func (s *single) Set(value string) error {
 	return nil
 }
 
-// targetFlags select the tasks of a hold. There is no default, so a missing or empty key never selects other tasks.
+// targetFlags select the tasks of a hold. There is no default, so a missing or empty key never
+// selects other tasks.
 type targetFlags struct {
 	key, kind                 single
 	noKey, noKind, wholeQueue bool
@@ -122,7 +124,8 @@ func outlasts(h render.Hold, d time.Duration) bool {
 	return h.Until == nil || h.SetAt != nil && h.Until.Sub(*h.SetAt)-d > time.Millisecond
 }
 
-// warnUnusedKey warns about a key that may be mistyped, because the intended customer's tasks then keep starting.
+// warnUnusedKey warns about a key that may be mistyped, because the intended customer's tasks then
+// keep starting.
 func warnUnusedKey(ctx context.Context, p *cli.Program, c *cli.Connection, queue, key string) {
 	if key == "" {
 		return

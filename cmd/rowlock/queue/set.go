@@ -153,8 +153,8 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 	return request, nil
 }
 
-// completeBackoff copies the queue's current backoff values for the flags that were not set, because the API replaces the backoff as a
-// whole.
+// completeBackoff copies the queue's current backoff values for the flags that were not set,
+// because the API replaces the backoff as a whole.
 func completeBackoff(ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest) error {
 	backoff := request.GetSettings().GetBackoff()
 	if backoff == nil || flags.Changed("retry-delays") {

@@ -80,7 +80,8 @@ type applier struct {
 	confirm                   *cli.Confirmation
 	prune, allowEmpty, dryRun bool
 	prefix                    string // of the names that may be pruned
-	// importing limits the changes to what a crontab describes: other settings are kept, and only its removed entries are pruned.
+	// importing limits the changes to what a crontab describes: other settings are kept, and only its
+	// removed entries are pruned.
 	importing bool
 }
 
@@ -129,7 +130,8 @@ func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry,
 	return nil
 }
 
-// pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries instead.
+// pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries
+// instead.
 func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry, removed []string) (gone []applied, err error) {
 	if a.prune && !a.importing {
 		return missing(ctx, c, entries, a.prefix)
@@ -145,7 +147,8 @@ func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry
 	return gone, nil
 }
 
-// readFiles combines the schedules of several files. It also returns the path of a file that has none, if any.
+// readFiles combines the schedules of several files. It also returns the path of a file that has
+// none, if any.
 func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty string, err error) {
 	sources := map[string]string{}
 	for _, path := range paths {
@@ -190,8 +193,8 @@ func (a *applier) print(results []applied) error {
 	})
 }
 
-// store puts the new and changed schedules, and then deletes the pruned schedules. In this order, a renamed schedule is not lost if a put
-// fails.
+// store puts the new and changed schedules, and then deletes the pruned schedules. In this order, a
+// renamed schedule is not lost if a put fails.
 func store(ctx context.Context, c *cli.Connection, entries []entry, results, gone []applied) error {
 	failed := func(name string, err error) error {
 		if err != nil {
@@ -220,7 +223,8 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 	})
 }
 
-// compare validates all schedules with a dry run on the servers, and reports what storing them would change.
+// compare validates all schedules with a dry run on the servers, and reports what storing them
+// would change.
 func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied, error) {
 	results := make([]applied, len(entries))
 	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) (err error) {
@@ -266,7 +270,8 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 	return result, err
 }
 
-// keepPayloads copies the stored schedule's payloads to an entry that came from the API's list, which omits payloads.
+// keepPayloads copies the stored schedule's payloads to an entry that came from the API's list,
+// which omits payloads.
 func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
 	to, from := templates(e), templates(stored)
 	sameTask := func(a, b *rowlockv1.NewTask) bool { return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef() }
@@ -284,8 +289,9 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
 }
 
-// keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its JSON, as after an export. The servers
-// compare bytes, and would treat the unfinished runs as outdated.
+// keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its
+// JSON, as after an export. The servers compare bytes, and would treat the unfinished runs as
+// outdated.
 func keepSpacing(e entry, stored *rowlockv1.Schedule) {
 	to, from := templates(e), templates(stored)
 	for i := range min(len(to), len(from)) {

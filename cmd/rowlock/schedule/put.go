@@ -94,7 +94,8 @@ minute. With --deadline, those reports wait until the deadline too.`,
 	return cmd
 }
 
-// putArgs validates the arguments of 'schedule put'. It detects an unquoted cron expression, whose remaining fields become extra arguments.
+// putArgs validates the arguments of 'schedule put'. It detects an unquoted cron expression, whose
+// remaining fields become extra arguments.
 func putArgs(cmd *cobra.Command, args []string) error {
 	if err := cli.Args(1, -1)(cmd, args); err != nil {
 		return err
@@ -162,7 +163,8 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 	}
 }
 
-// readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from the task flags and the queue argument.
+// readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from
+// the task flags and the queue argument.
 func (s *schedulePut) readTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string) (err error) {
 	flag := ""
 	for _, name := range []string{"workflow", "batch"} {
@@ -202,7 +204,8 @@ func (s *schedulePut) readTemplate(p *cli.Program, flags *pflag.FlagSet, to *row
 	return nil
 }
 
-// changedTaskFlag returns the name of a single-task flag that was set, other than but. It returns "" if there is none.
+// changedTaskFlag returns the name of a single-task flag that was set, other than but. It returns
+// "" if there is none.
 func (s *schedulePut) changedTaskFlag(but string) (name string) {
 	s.tasks.VisitAll(func(f *pflag.Flag) {
 		if name == "" && f.Changed && f.Name != but {
@@ -244,7 +247,8 @@ func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest 
 	}
 }
 
-// change applies the timing and policy flags that were set to a schedule, and leaves the other fields unchanged.
+// change applies the timing and policy flags that were set to a schedule, and leaves the other
+// fields unchanged.
 func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
 	for _, pair := range [][2]string{{"cron", "every"}, {"workflow", "batch"}} {
 		if err := cli.AtMostOne(flags, pair[0], pair[1]); err != nil {

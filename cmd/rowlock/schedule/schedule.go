@@ -123,8 +123,8 @@ func historyCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// fillTickResult adds the state of the task, workflow or batch that a tick created. It adds nothing if that object is no longer retained or
-// the caller may not read it.
+// fillTickResult adds the state of the task, workflow or batch that a tick created. It adds nothing
+// if that object is no longer retained or the caller may not read it.
 func fillTickResult(ctx context.Context, c *cli.Connection, t *render.Tick, stale bool) (err error) {
 	switch {
 	case t.Outcome != render.Fired: // Any ID belongs to the run that blocked this tick.
@@ -203,7 +203,8 @@ trigger with the same {{nominal_date}} may.`,
 	return cmd
 }
 
-// describeFailedRun names a run that has a dead letter, and the command that retries it. Only the user knows whether its work was redone.
+// describeFailedRun names a run that has a dead letter, and the command that retries it. Only the
+// user knows whether its work was redone.
 func describeFailedRun(run *rowlockv1.FailedRun) string {
 	dead := run.GetTaskId()
 	switch {

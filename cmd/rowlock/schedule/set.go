@@ -74,8 +74,8 @@ func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
 	return given
 }
 
-// updateTemplate changes what each tick enqueues. --workflow and --batch replace the template, and task flags are merged into the existing
-// task.
+// updateTemplate changes what each tick enqueues. --workflow and --batch replace the template, and
+// task flags are merged into the existing task.
 func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string) error {
 	if flags.Changed("workflow") || flags.Changed("batch") {
 		return s.readTemplate(p, flags, to, queue)

@@ -38,7 +38,8 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size", "audit-files")
 }
 
-// insecureVariable follows advice to pass --insecure. An argument of 'docker run' would replace the image's whole command.
+// insecureVariable follows advice to pass --insecure. An argument of 'docker run' would replace the
+// image's whole command.
 const insecureVariable = " (in a container, set ROWLOCK_INSECURE=true)"
 
 // addInsecure registers --insecure, which only 'rowlock server' has.
@@ -48,8 +49,8 @@ func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	cli.Settings(flags, "insecure")
 }
 
-// findCredentials fills in the settings from --credentials-dir. The directory may be missing, because the container image and the Debian
-// package always name one.
+// findCredentials fills in the settings from --credentials-dir. The directory may be missing,
+// because the container image and the Debian package always name one.
 func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 	if mounted, err := s.credentials.Mounted(); !mounted {
 		if err == nil && s.credentials.Path != "" {
@@ -93,7 +94,8 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	return b, nil
 }
 
-// reachable returns the flag of the first listener that other machines can reach, or "" if there is none.
+// reachable returns the flag of the first listener that other machines can reach, or "" if there is
+// none.
 func reachable(listeners []listener) string {
 	for _, l := range listeners {
 		if server.Reachable(l.addr) {
@@ -103,8 +105,8 @@ func reachable(listeners []listener) string {
 	return ""
 }
 
-// exposed returns an error if other machines can reach a port that is not protected. Such a server refuses to bootstrap a cluster; a
-// member of an existing cluster only logs a warning.
+// exposed returns an error if other machines can reach a port that is not protected. Such a server
+// refuses to bootstrap a cluster; a member of an existing cluster only logs a warning.
 func (a *accessFlags) exposed(listeners []listener, security *cert.Security, credentialsDir string) error {
 	port := reachable(listeners)
 	if port == "" || a.insecure {

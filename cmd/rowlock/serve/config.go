@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// config converts the flags to a server configuration. It reads the credential files and probes the backup destinations.
+// config converts the flags to a server configuration. It reads the credential files and probes the
+// backup destinations.
 func (s *serveFlags) config(
 	ctx context.Context, p *cli.Program, member *memberFlags, embedded *embeddedWorker, logger *slog.Logger,
 ) (*server.Config, error) {

@@ -127,7 +127,8 @@ func (m *memberFlags) raft() raftfsm.RaftConfig {
 	return c
 }
 
-// maxBootstrapExpect is the maximum number of servers that can bootstrap a cluster. All of them become voters.
+// maxBootstrapExpect is the maximum number of servers that can bootstrap a cluster. All of them
+// become voters.
 const maxBootstrapExpect = 7
 
 var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -184,8 +185,9 @@ func (m *memberFlags) explainNodeID(dataDir string, err error) error {
 	return err
 }
 
-// checkCanStart rejects an empty data directory unless --bootstrap-expect or --join is set, so that a new cluster is never formed by
-// accident. An unfinished restore passes this check, because opening the directory reports it with advice on how to continue.
+// checkCanStart rejects an empty data directory unless --bootstrap-expect or --join is set, so that
+// a new cluster is never formed by accident. An unfinished restore passes this check, because
+// opening the directory reports it with advice on how to continue.
 func (m *memberFlags) checkCanStart(dataDir string) error {
 	if m.bootstrapExpect > 0 || len(m.join) > 0 {
 		return nil

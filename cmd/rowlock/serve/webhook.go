@@ -14,7 +14,8 @@ import (
 	"github.com/rowlock/rowlock/worker/webhook"
 )
 
-// batchOutage is how long a worker with --until-empty waits for a failing endpoint. It must exit even if the endpoint never recovers.
+// batchOutage is how long a worker with --until-empty waits for a failing endpoint. It must exit
+// even if the endpoint never recovers.
 const batchOutage = 15 * time.Second
 
 // addCredentialFlags registers the flags for the files that authenticate some requests.

@@ -260,7 +260,8 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 const (
 	// unlimited stands for no time limit.
 	unlimited = 100 * 365 * 24 * time.Hour
-	// crontabGrace is long because cron lets its jobs finish, and finite so that a hung job cannot block a restart.
+	// crontabGrace is long because cron lets its jobs finish, and finite so that a hung job cannot
+	// block a restart.
 	crontabGrace = time.Hour
 	// crontabConcurrency is high because cron has no limit, and a run expires if it waits for a minute.
 	crontabConcurrency = 256
@@ -289,7 +290,8 @@ func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkKeys rejects --refuse-plain-payloads without keys, because such a worker could not run any task.
+// checkKeys rejects --refuse-plain-payloads without keys, because such a worker could not run any
+// task.
 func (f *workerFlags) checkKeys(codec client.Codec) error {
 	if f.refusePlain && codec == nil {
 		return cli.Usagef("--refuse-plain-payloads requires --payload-keys")
@@ -297,7 +299,8 @@ func (f *workerFlags) checkKeys(codec client.Codec) error {
 	return nil
 }
 
-// config returns the worker's configuration and handler. The handler is nil if neither --exec nor --http is set.
+// config returns the worker's configuration and handler. The handler is nil if neither --exec nor
+// --http is set.
 func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.HandlerFunc, error) {
 	config := worker.Config{
 		Concurrency: f.concurrency, Name: f.name, Pool: f.pool, Labels: f.labels, GracePeriod: f.grace,
@@ -357,8 +360,8 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	return config, handler, nil
 }
 
-// parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern. If optional is not empty, it is the term for N in
-// errors, and N can be omitted and defaults to 1.
+// parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern. If optional
+// is not empty, it is the term for N in errors, and N can be omitted and defaults to 1.
 func parseQueues(flag string, queues []string, optional string) (map[string]int, error) {
 	numbers := map[string]int{}
 	for _, q := range queues {

@@ -1,4 +1,5 @@
-// Package step implements 'rowlock step', which provides durable steps to the scripts that 'rowlock worker --exec' runs.
+// Package step implements 'rowlock step', which provides durable steps to the scripts that 'rowlock
+// worker --exec' runs.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package step

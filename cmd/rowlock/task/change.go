@@ -19,7 +19,8 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// taskChange implements a command that changes either the tasks given by ID or all tasks that its flags select.
+// taskChange implements a command that changes either the tasks given by ID or all tasks that its
+// flags select.
 type taskChange struct {
 	operation.Runner
 	queue  string
@@ -55,7 +56,8 @@ func (t *taskChange) selects() bool {
 	return t.all || t.queue != "" || t.kind != "" || t.where != "" || len(t.states) > 0
 }
 
-// runE returns the command's RunE function. It calls direct if tasks are given by ID, and starts a bulk operation otherwise.
+// runE returns the command's RunE function. It calls direct if tasks are given by ID, and starts a
+// bulk operation otherwise.
 func (t *taskChange) runE(connect *cli.ClientFlags, out *cli.Output, direct func(ctx context.Context, c *cli.Connection, ids []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -168,7 +170,8 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 	return cmd
 }
 
-// cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to compensate.
+// cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to
+// compensate.
 func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
 	return bulk{done: "cancellation requested", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		if err := c.RequireFeatureLevel(ctx, stepRules, "--grace"); err != nil {
@@ -332,7 +335,8 @@ The data of a deleted task stays on disk and in new backups until 'rowlock vacuu
 	return cmd
 }
 
-// deleteTasks returns a bulk change that deletes tasks. If only is specified, tasks in any other state are not deleted.
+// deleteTasks returns a bulk change that deletes tasks. If only is specified, tasks in any other
+// state are not deleted.
 func deleteTasks(c *cli.Connection, only rowlockv1.Task_State) bulk {
 	return bulk{done: "deleted", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.TaskAPI.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only})

@@ -160,7 +160,8 @@ func refusal(result *rowlockv1.EnqueueResult) string {
 	return text
 }
 
-// awaitTask waits for a task to finish, and prints it. A timeout of 0 means no limit. It returns an error unless the task completed.
+// awaitTask waits for a task to finish, and prints it. A timeout of 0 means no limit. It returns an
+// error unless the task completed.
 func awaitTask(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -14,7 +14,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any task.
+// enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any
+// task.
 func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, call *cli.CallFlags,
 	task *cli.TaskFlags, csv *tableFlags, queue string,
 ) (err error) {
@@ -54,7 +55,8 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 	})
 }
 
-// fileDefaults returns the task flags as defaults for the tasks in the file, or nil if no task flag is set.
+// fileDefaults returns the task flags as defaults for the tasks in the file, or nil if no task flag
+// is set.
 func fileDefaults(p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task *cli.TaskFlags) (*rowlockv1.NewTask, error) {
 	described := false
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -97,8 +99,8 @@ type fileResult struct {
 	Error *render.Status `json:"error,omitempty"`
 }
 
-// send enqueues one batch. Its request ID is derived from --request-id and the batch number, so repeating the command creates no
-// duplicates.
+// send enqueues one batch. Its request ID is derived from --request-id and the batch number, so
+// repeating the command creates no duplicates.
 func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 	if s.batches == 0 && len(b.Tasks) < s.total { // A killed command could not print its request ID later.
 		fmt.Fprintf(s.p.Stderr, "To resume after an interruption, repeat the command with --request-id %s\n", s.call.RequestID)
@@ -144,7 +146,8 @@ func (s *fileSender) table(t *render.Table, page []fileResult) {
 	}
 }
 
-// outcome prints a summary and returns the command's error. If err is not nil, it adds advice on how to resume.
+// outcome prints a summary and returns the command's error. If err is not nil, it adds advice on
+// how to resume.
 func (s *fileSender) outcome(err error) error {
 	if err != nil {
 		code, text := cli.Explain(context.Background(), err)

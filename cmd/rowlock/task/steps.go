@@ -81,10 +81,12 @@ func appendPages(ctx context.Context, c *cli.Connection, request *rowlockv1.List
 	return nil
 }
 
-// stepRules is the feature level of mailboxes, graceful cancellation and --only-step. An older server ignores their request fields.
+// stepRules is the feature level of mailboxes, graceful cancellation and --only-step. An older
+// server ignores their request fields.
 const stepRules = 6
 
-// retryStep retries one task from a journal entry, or repeats only that entry, and describes the effect in notes.
+// retryStep retries one task from a journal entry, or repeats only that entry, and describes the
+// effect in notes.
 func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk {
 	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		if only {
@@ -131,8 +133,8 @@ func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
 	}
 }
 
-// describeKeptSignals returns a line that lists the signals that a retry of the named entry keeps, or "" if there are none.
-// An error must not prevent the retry, so it becomes part of the line.
+// describeKeptSignals returns a line that lists the signals that a retry of the named entry keeps,
+// or "" if there are none. An error must not prevent the retry, so it becomes part of the line.
 func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string) string {
 	journal := &rowlockv1.Journal{More: true}
 	if err := appendPages(ctx, c, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true}, journal); err != nil {
@@ -155,7 +157,8 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 	return fmt.Sprintf("Kept signals: %s. The handler receives them again, even if a repeated step has a new result.\n", strings.Join(kept, ", "))
 }
 
-// noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again. It checks the first 100.
+// noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again.
+// It checks the first 100.
 func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	left := 100
 	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
@@ -175,8 +178,8 @@ func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	}}
 }
 
-// repeatedKeys describes the idempotency keys with which a retry repeats the steps of a finished task. It returns "" if none are repeated.
-// The retry has succeeded, so errors are ignored.
+// repeatedKeys describes the idempotency keys with which a retry repeats the steps of a finished
+// task. It returns "" if none are repeated. The retry has succeeded, so errors are ignored.
 func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 	steps, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true})
 	if steps.GetJournal().GetTotal() == 0 {
@@ -192,8 +195,9 @@ func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 	return "the same"
 }
 
-// noteReasons adds a warning to notes for each reason with one of the codes that the explanation of a retried task had. It checks the first
-// 100 tasks, and ignores errors, which must not prevent the retry.
+// noteReasons adds a warning to notes for each reason with one of the codes that the explanation of
+// a retried task had. It checks the first 100 tasks, and ignores errors, which must not prevent the
+// retry.
 func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string) bulk {
 	left := 100
 	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
@@ -214,8 +218,9 @@ func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string
 	}}
 }
 
-// reportCancellations says what became of the first 10 tasks of a graceful cancellation: each may have ended, or have an earlier deadline
-// than the request had. It ignores errors, because the request has succeeded.
+// reportCancellations says what became of the first 10 tasks of a graceful cancellation: each may
+// have ended, or have an earlier deadline than the request had. It ignores errors, because the
+// request has succeeded.
 func reportCancellations(ctx context.Context, c *cli.Connection, w io.Writer, ids []string) {
 	for _, id := range ids[:min(len(ids), 10)] {
 		resp, _ := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})

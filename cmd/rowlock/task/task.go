@@ -158,8 +158,8 @@ exits with code 5. --all searches to the end.`,
 	return cmd
 }
 
-// warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. It ignores errors, because the list is still useful
-// without the warning.
+// warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. It ignores
+// errors, because the list is still useful without the warning.
 func warnOfDroppedResults(ctx context.Context, p *cli.Program, c *cli.Connection, r *rowlockv1.ListTasksRequest) {
 	finished := slices.ContainsFunc(r.GetStates(), isFinished)
 	if r.GetBatchId() == "" || !finished {
@@ -172,7 +172,8 @@ func warnOfDroppedResults(ctx context.Context, p *cli.Program, c *cli.Connection
 	}
 }
 
-// noTasks returns the message for an empty list. It points out a queue that does not exist, and that finished tasks are listed separately.
+// noTasks returns the message for an empty list. It points out a queue that does not exist, and
+// that finished tasks are listed separately.
 func noTasks(ctx context.Context, c *cli.Connection, r *rowlockv1.ListTasksRequest) string {
 	if queue := r.GetQueue(); queue != "" {
 		if _, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue}); errors.Is(err, client.ErrNotFound) {
@@ -191,7 +192,8 @@ func noTasks(ctx context.Context, c *cli.Connection, r *rowlockv1.ListTasksReque
 // noTasksMessage is the default message for an empty list.
 const noTasksMessage = "No tasks."
 
-// noLiveTasks returns the message for an empty list of live tasks. It refers to the completed tasks if there are any.
+// noLiveTasks returns the message for an empty list of live tasks. It refers to the completed tasks
+// if there are any.
 func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 	var completed, kept uint64
 	for cursor := ""; ; {

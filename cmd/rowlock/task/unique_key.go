@@ -14,7 +14,8 @@ import (
 // keyFlags name a task by its unique key instead of its ID.
 type keyFlags struct{ queue, uniqueKey string }
 
-// addKeyFlags adds the flags to a command that otherwise takes task IDs: at least one, and no more than most.
+// addKeyFlags adds the flags to a command that otherwise takes task IDs: at least one, and no more
+// than most.
 func addKeyFlags(cmd *cobra.Command, most int) *keyFlags {
 	k := &keyFlags{}
 	cmd.Flags().StringVar(&k.queue, "queue", "", "queue of the task, with --unique-key")

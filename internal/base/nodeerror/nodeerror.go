@@ -1,5 +1,6 @@
-// Package nodeerror defines the errors of storage and consensus that other layers recognize. A package can compare errors with them
-// without linking bbolt or Raft, as rpc/fault must, because the SDK's test double uses it.
+// Package nodeerror defines the errors of storage and consensus that other layers recognize. A
+// package can compare errors with them without linking bbolt or Raft, as rpc/fault must, because
+// the SDK's test double uses it.
 package nodeerror
 
 import (
@@ -28,9 +29,11 @@ var (
 	ErrLocked          = errors.New("data directory is locked")
 )
 
-// NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader. Nothing was proposed.
+// NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader.
+// Nothing was proposed.
 type NotLeaderError struct {
-	// Leader is the leader's Raft address and LeaderID is its server ID. Both are empty if no leader is known.
+	// Leader is the leader's Raft address and LeaderID is its server ID. Both are empty if no leader
+	// is known.
 	Leader, LeaderID string
 	// Removed reports that this member knows no leader because it was removed from the cluster.
 	Removed bool
@@ -47,7 +50,8 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("this member is not the leader; the leader is %s at %s", e.LeaderID, e.Leader)
 }
 
-// CopyError refuses a server because another process runs as the same member. It matches ErrMemberExists.
+// CopyError refuses a server because another process runs as the same member. It matches
+// ErrMemberExists.
 type CopyError struct {
 	// NodeID names the member, and Address is the Raft address at which it runs.
 	NodeID, Address string

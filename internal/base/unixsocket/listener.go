@@ -12,17 +12,20 @@ import (
 	"sync/atomic"
 )
 
-// Network is the network of both addresses of an accepted connection. No other listener reports it, so it proves that the peer was allowed
-// to open the socket.
+// Network is the network of both addresses of an accepted connection. No other listener reports it,
+// so it proves that the peer was allowed to open the socket.
 const Network = "rowlock-socket"
 
-// Listen creates a socket at path that only this user can open, and replaces a file of that name. Closing the listener removes the socket.
+// Listen creates a socket at path that only this user can open, and replaces a file of that name.
+// Closing the listener removes the socket.
 //
-// A socket accepts connections before its mode can be set, and changing the umask would affect the whole process. Listen therefore
-// creates the socket in the directory private, sets its mode, and moves it to path. That directory must be on the same file system, and
-// accessible only to this user.
+// A socket accepts connections before its mode can be set, and changing the umask would affect the
+// whole process. Listen therefore creates the socket in the directory private, sets its mode, and
+// moves it to path. That directory must be on the same file system, and accessible only to this
+// user.
 func Listen(path, private string) (net.Listener, error) {
-	// The first name is at least as long as the final one, so that a path that is too long for clients fails here.
+	// The first name is at least as long as the final one, so that a path that is too long for
+	// clients fails here.
 	first := filepath.Join(private, strings.Repeat("s", max(1, len(path)-len(private)-1)))
 	inner, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: first})
 	if err != nil {
@@ -47,7 +50,8 @@ func Listen(path, private string) (net.Listener, error) {
 	})}, nil
 }
 
-// IsUnfinished reports whether an entry of the private directory is a socket that Listen left there when its process was killed.
+// IsUnfinished reports whether an entry of the private directory is a socket that Listen left there
+// when its process was killed.
 func IsUnfinished(e fs.DirEntry) bool {
 	return e.Type() == fs.ModeSocket && strings.Trim(e.Name(), "s") == ""
 }
@@ -68,7 +72,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	return conn{c, address(l.accepted.Add(1))}, nil
 }
 
-// conn has an address of its own, because the API tells connections apart by address, and the peers of a Unix socket have none.
+// conn has an address of its own, because the API tells connections apart by address, and the peers
+// of a Unix socket have none.
 type conn struct {
 	net.Conn
 	addr address

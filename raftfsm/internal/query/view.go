@@ -8,8 +8,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// View is a consistent view of the state in memory and on disk. It is valid only inside the callback that receives it. That callback blocks
-// the application of entries, so it must be quick and must not propose.
+// View is a consistent view of the state in memory and on disk. It is valid only inside the
+// callback that receives it. That callback blocks the application of entries, so it must be quick
+// and must not propose.
 //
 // The methods of the embedded Machine read only memory. The methods of View also read the disk.
 type View struct {
@@ -19,8 +20,8 @@ type View struct {
 	index uint64
 }
 
-// WithView calls fn with a view of machine m, which has applied the log up to index, and store s. The caller must hold the machine's read
-// lock.
+// WithView calls fn with a view of machine m, which has applied the log up to index, and store s.
+// The caller must hold the machine's read lock.
 func WithView(m *task.Machine, s *store.Store, index uint64, fn func(*View) error) error {
 	v := &View{Machine: m, store: s, index: index}
 	defer v.close()
@@ -44,8 +45,8 @@ func (v *View) open() (*store.View, error) {
 	return v.disk, nil
 }
 
-// takeDisk returns the view of the state file and transfers its ownership. The caller may use it after the callback returns, and must close
-// it.
+// takeDisk returns the view of the state file and transfers its ownership. The caller may use it
+// after the callback returns, and must close it.
 func (v *View) takeDisk() (*store.View, error) {
 	disk, err := v.open()
 	v.disk = nil
@@ -58,8 +59,8 @@ func (v *View) Index() uint64 { return v.index }
 // WatchPosition returns the position from which a watch receives the changes after the view.
 func (v *View) WatchPosition() task.Position { return v.Marked(task.EndOf(v.index)) }
 
-// Task returns a live or finished task with its payload. It returns false if the task does not exist or has been trimmed from the history,
-// and store.ErrCorrupt if the data on disk is damaged.
+// Task returns a live or finished task with its payload. It returns false if the task does not
+// exist or has been trimmed from the history, and store.ErrCorrupt if the data on disk is damaged.
 func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	t, ok := v.Machine.Task(id)
 	if !ok {
@@ -72,8 +73,9 @@ func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	return t, err == nil, err
 }
 
-// fillValues loads the values that a task lacks if it has just finished. They are with the journal's other values until a checkpoint moves
-// them to the history, which the machine learns only afterwards.
+// fillValues loads the values that a task lacks if it has just finished. They are with the
+// journal's other values until a checkpoint moves them to the history, which the machine learns
+// only afterwards.
 func (v *View) fillValues(t *task.Task) error {
 	if !t.LacksValues() {
 		return nil
@@ -103,7 +105,8 @@ func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 	return t, true, nil
 }
 
-// PeekTask returns a live or finished task, or the zero value. Unlike Task, it does not read the payload of a live task from the disk.
+// PeekTask returns a live or finished task, or the zero value. Unlike Task, it does not read the
+// payload of a live task from the disk.
 func (v *View) PeekTask(id task.ID) (task.Task, error) {
 	if t, ok := v.Machine.Task(id); ok {
 		return t, nil
@@ -133,8 +136,8 @@ func (v *View) hydrate(t *task.Task) error {
 	return hydrate(disk, t)
 }
 
-// hydrate loads the evicted payload of t from disk. The caller must have opened disk and read t without releasing the state lock in
-// between.
+// hydrate loads the evicted payload of t from disk. The caller must have opened disk and read t
+// without releasing the state lock in between.
 func hydrate(disk *store.View, t *task.Task) error {
 	if !t.PayloadOnDisk {
 		return nil
@@ -158,8 +161,8 @@ func hydrate(disk *store.View, t *task.Task) error {
 	return nil
 }
 
-// StateOf returns the state of a live or finished task without reading a live task's payload. It returns task.None if the task does not
-// exist or has been trimmed from the history.
+// StateOf returns the state of a live or finished task without reading a live task's payload. It
+// returns task.None if the task does not exist or has been trimmed from the history.
 func (v *View) StateOf(id task.ID) (task.State, error) {
 	if s := v.LiveState(id); s != task.None {
 		return s, nil

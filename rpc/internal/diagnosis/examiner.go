@@ -48,7 +48,8 @@ const (
 	ExaminedAtOnce = 100
 )
 
-// Examiner determines the health of schedules and queues. Like its view, it is valid only inside the callback that receives the view.
+// Examiner determines the health of schedules and queues. Like its view, it is valid only inside
+// the callback that receives the view.
 type Examiner struct {
 	explainer
 	now task.Time
@@ -62,7 +63,8 @@ type workKind struct {
 	failure     bool
 }
 
-// NewExaminer returns an Examiner. Only the leader's keeper knows of paused workers; other members report them as being at capacity.
+// NewExaminer returns an Examiner. Only the leader's keeper knows of paused workers; other members
+// report them as being at capacity.
 func NewExaminer(v *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool) *Examiner {
 	return &Examiner{explainer: explainer{v, keeper, reads}, now: max(now.UnixMicro(), v.Now())}
 }
@@ -92,8 +94,9 @@ func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
 	return why
 }
 
-// why returns the main reason that ExplainTask gives for a live task. It omits a pending task's position, which is expensive to count.
-// It also omits its breaker, which breaker.go judges separately.
+// why returns the main reason that ExplainTask gives for a live task. It omits a pending task's
+// position, which is expensive to count. It also omits its breaker, which breaker.go judges
+// separately.
 func (e *Examiner) why(t *task.Task) *pb.Reason {
 	if _, suspended := e.Suspended(); suspended || t.State != task.Pending {
 		return e.explain(t)[0]
@@ -142,7 +145,8 @@ func causeOf(why *pb.Reason) string {
 // FailureCause returns the cause of a live task's last failure.
 func (e *Examiner) FailureCause(id task.ID) string { return failureCause(e.liveTask(id)) }
 
-// failureCause returns the cause of a task's last failure. t is the zero value if the task has been removed.
+// failureCause returns the cause of a task's last failure. t is the zero value if the task has been
+// removed.
 func failureCause(t *task.Task) string {
 	fallback := "A run failed"
 	switch {

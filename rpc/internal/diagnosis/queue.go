@@ -7,7 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// QueueHealth determines whether a queue is making progress. The API, the doctor and the metrics all report this verdict.
+// QueueHealth determines whether a queue is making progress. The API, the doctor and the metrics
+// all report this verdict.
 func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
 	h := e.JudgeQueue(q)
 	s := e.Symptoms(q)
@@ -47,8 +48,8 @@ func (e *Examiner) JudgeQueue(q *task.Queue) *pb.QueueHealth {
 	return h
 }
 
-// pendingHealth judges a queue by the explanation of its oldest pending task. A task that cannot start becomes the oldest once the tasks
-// before it have started.
+// pendingHealth judges a queue by the explanation of its oldest pending task. A task that cannot
+// start becomes the oldest once the tasks before it have started.
 func (e *Examiner) pendingHealth(q *task.Queue) *pb.QueueHealth {
 	if q.OpenBreakers > 0 {
 		return e.breakerHealth(q)
@@ -74,7 +75,8 @@ func (e *Examiner) waitHealth(q *task.Queue, id task.ID, since, eligible task.Ti
 	}
 }
 
-// queueVerdict classifies why a queue's oldest pending task waits. long is set if it has waited for longer than usualWait.
+// queueVerdict classifies why a queue's oldest pending task waits. long is set if it has waited for
+// longer than usualWait.
 func (e *Examiner) queueVerdict(q *task.Queue, why *pb.Reason, long bool) string {
 	idle := q.Live[task.Running] == 0
 	switch why.GetCode() {

@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// maxInterval limits the default deadline to a day, so that the hung run of a monthly schedule is not reported a month later.
+// maxInterval limits the default deadline to a day, so that the hung run of a monthly schedule is
+// not reported a month later.
 const maxInterval = 24 * 60 * usualWait
 
 // finding is a verdict with its reason.
@@ -22,8 +23,9 @@ type finding struct {
 	since           task.Time
 	until           task.Time // when a success ended the problem, or 0
 	early           bool      // the run still has time, so this is only a remark
-	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline. stuckAt is when a run had been unable to
-	// reach its handler for a minute, as this member measured it, or 0. An acknowledgement is compared with both.
+	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline.
+	// stuckAt is when a run had been unable to reach its handler for a minute, as this member
+	// measured it, or 0. An acknowledgement is compared with both.
 	began, stuckAt task.Time
 	fingerprint    string // of the task's error; see Watch.Examine
 }
@@ -32,7 +34,8 @@ func findingOf(verdict string, id task.ID, format string, args ...any) *finding 
 	return &finding{verdict: verdict, task: id, reason: fmt.Sprintf(format, args...) + "."}
 }
 
-// problemOf returns a finding whose reason leads with the cause. The task and the effects follow in parentheses.
+// problemOf returns a finding whose reason leads with the cause. The task and the effects follow in
+// parentheses.
 func problemOf(verdict string, since task.Time, id task.ID, cause string, effects ...string) *finding {
 	if id != 0 {
 		effects = append([]string{"task " + id.String()}, effects...)
@@ -47,8 +50,8 @@ func problemOf(verdict string, since task.Time, id task.ID, cause string, effect
 //
 //   - A run failed or missed its deadline, or has been retrying for a minute; see overdueRetry.
 //   - A tick was lost, and no run started within a minute of it.
-//   - A run has not reached its handler for a minute, and does not merely wait for busy workers or a limit. An open
-//     circuit breaker is not a limit.
+//   - A run has not reached its handler for a minute, and does not merely wait for busy workers or
+//     a limit. An open circuit breaker is not a limit.
 //
 // A declared deadline replaces the minute of a run.
 type scheduleExam struct {
@@ -91,7 +94,8 @@ func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
 	return x.report(out)
 }
 
-// report adds the verdict to a schedule's health. A problem that is not acknowledged takes precedence over those that are.
+// report adds the verdict to a schedule's health. A problem that is not acknowledged takes
+// precedence over those that are.
 func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
 	var current, acknowledged, early, ended *finding
 	var latest, began task.Time
@@ -146,7 +150,8 @@ func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
 	return report
 }
 
-// problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
+// problems judges each run and tick on its own, so that none hides another. The result is in the
+// order of verdicts in health.proto.
 func (x *scheduleExam) problems() []*finding {
 	if x.of.Paused {
 		return nil
@@ -196,7 +201,8 @@ func (x *scheduleExam) deadlineOf(run *task.Run) task.Time {
 	return run.Created + x.of.Template.Delay + usualWait + x.interval(run.Nominal)
 }
 
-// tickAfter returns the schedule's first tick after a time, or 0 if there is none or its expression cannot be evaluated.
+// tickAfter returns the schedule's first tick after a time, or 0 if there is none or its expression
+// cannot be evaluated.
 func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 	if x.calendar == nil {
 		spec := x.of.Spec
@@ -211,7 +217,8 @@ func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 	return tick
 }
 
-// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval of the tick that follows it.
+// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval
+// of the tick that follows it.
 func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 	tick := x.tickAfter(nominal - 1)
 	if next := x.tickAfter(tick); tick != 0 && next != 0 {
@@ -307,13 +314,14 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
 	return f
 }
 
-// endedLate reports whether a run's work was done after its deadline. A new definition does not make earlier successes late.
+// endedLate reports whether a run's work was done after its deadline. A new definition does not
+// make earlier successes late.
 func (x *scheduleExam) endedLate(run *task.Run, done task.Time) bool {
 	return done >= x.of.UpdatedAt && x.isLate(run, done)
 }
 
-// judgeSuperseded judges a run that the overlap policy cancelled. It has missed its deadline unless a later run succeeds by then, or an
-// operator cancels a later run.
+// judgeSuperseded judges a run that the overlap policy cancelled. It has missed its deadline unless
+// a later run succeeds by then, or an operator cancels a later run.
 func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 	waiting, count := *run, 0
 	for _, other := range x.ended {
@@ -359,7 +367,8 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 	return f
 }
 
-// nextSuccess returns the first time, from the given time on, at which the run id or a later run succeeded. It returns 0 if none has.
+// nextSuccess returns the first time, from the given time on, at which the run id or a later run
+// succeeded. It returns 0 if none has.
 func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
 	for _, run := range x.ended {
 		if run.State == task.Completed && run.ID >= id && run.Ended >= from && (at == 0 || run.Ended < at) {
@@ -369,7 +378,8 @@ func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
 	return at
 }
 
-// noProblem returns the verdict on a schedule that shows no problem. It is ok only if a success is known.
+// noProblem returns the verdict on a schedule that shows no problem. It is ok only if a success is
+// known.
 func (x *scheduleExam) noProblem() *finding {
 	last := &x.outcome
 	if i := slices.IndexFunc(x.periods, func(p period) bool { return p.hasEnded() }); i >= 0 {

@@ -39,8 +39,9 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 	return &pb.Reason{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}
 }
 
-// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if the task only sleeps. If that sleep is
-// the step's backoff, the two are one reason, which keeps the code of the state.
+// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if
+// the task only sleeps. If that sleep is the step's backoff, the two are one reason, which keeps
+// the code of the state.
 func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
 	e, ok := t.FailingStep()
 	if !ok {
@@ -66,8 +67,9 @@ func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Rea
 	return []*pb.Reason{{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}}
 }
 
-// finalStepFailure continues the explanation of a dead letter with the last step that failed for good after retries. The journal does not
-// count a step's last attempt, so the count comes from the errors of steps that directly precede the task's last error.
+// finalStepFailure continues the explanation of a dead letter with the last step that failed for
+// good after retries. The journal does not count a step's last attempt, so the count comes from the
+// errors of steps that directly precede the task's last error.
 func (v explainer) finalStepFailure(t *task.Task) string {
 	for i := len(t.Errors) - 2; i >= 0 && t.Errors[i].Step != ""; i-- {
 		e := &t.Errors[i]
@@ -96,7 +98,8 @@ func (v explainer) awaited(e *task.JournalEntry) string {
 	return fmt.Sprintf("signal %q", e.Name)
 }
 
-// standingFailures continues the explanation of a failed task with the failures that a retry replays, and the repairs, safest first.
+// standingFailures continues the explanation of a failed task with the failures that a retry
+// replays, and the repairs, safest first.
 func (v explainer) standingFailures(t *task.Task) string {
 	const limit = 3
 	failures, total := v.StandingFailures(t.ID, limit)
@@ -119,7 +122,8 @@ func (v explainer) standingFailures(t *task.Task) string {
 		"undid no earlier step", text.String(), t.ID, flag, failures[0].Name)
 }
 
-// stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such as one whose value could not be stored.
+// stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such
+// as one whose value could not be stored.
 func (v explainer) stepRepair(t *task.Task) string {
 	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {
 		if e.Reopened && e.Run {
@@ -144,7 +148,8 @@ func (v explainer) childRepair(t *task.Task) (text string) {
 	return text
 }
 
-// retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints them when it retries a task.
+// retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints
+// them when it retries a task.
 func (v explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
 	dead := t.State == task.DeadLetter
 	if dead && t.Reason == task.ReasonFailed && len(v.RetryProspects(t.ID, t.FinishedAt)) == 0 {
@@ -170,7 +175,8 @@ func (v explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
 	return append(out, &pb.Reason{Code: "unique_key_lost", Message: text})
 }
 
-// interruption continues the explanation of a cancelled task with the entries at which its handler was told.
+// interruption continues the explanation of a cancelled task with the entries at which its handler
+// was told.
 func interruption(t *task.Task) string {
 	entries := t.Interrupted()
 	if len(entries) == 0 {
@@ -198,7 +204,8 @@ func standing(f *task.StandingFailure) string {
 	return fmt.Sprintf("a retry replays %s, because the handler continued with %q", what, f.Next.Name)
 }
 
-// stepNotes returns the reasons that a task's graceful cancellation, mailboxes and missed steps add in any state.
+// stepNotes returns the reasons that a task's graceful cancellation, mailboxes and missed steps add
+// in any state.
 func stepNotes(t *task.Task) (out []*pb.Reason) {
 	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
 		text := "is being cancelled, and its handler will be told at a step or wait outside a shield or a compensation"

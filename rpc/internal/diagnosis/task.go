@@ -44,7 +44,8 @@ func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task, reads func(queu
 	return append(e.explain(t), e.queuedReceives(t)...)
 }
 
-// explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
+// explain returns at least one reason, most important first. Each message completes a sentence that
+// starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
 	reasons := v.withBreaker(t, v.withFailingStep(t, v.explainState(t)))
 	reasons = slices.Concat(reasons, lostLeases(t), stepNotes(t), v.retryWarnings(t), comingGiveUp(t))
@@ -207,7 +208,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 	return &pb.Reason{Code: "finished", Message: text + " at " + clock(t.FinishedAt) + interruption(t)}
 }
 
-// failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that is unknown.
+// failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that
+// is unknown.
 func (v explainer) failedParent(t *task.Task) string {
 	if t.Reason != task.ReasonDependency {
 		return ""
@@ -275,7 +277,8 @@ func times(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// pending explains why a pending task has not been leased: its queue's state or limits, its workers, or the tasks ahead of it.
+// pending explains why a pending task has not been leased: its queue's state or limits, its
+// workers, or the tasks ahead of it.
 func (v explainer) pending(t *task.Task) []*pb.Reason {
 	held := v.limitReasons(t)
 	fitting, none := fittingWorkers(v.Sessions(), t)
@@ -312,7 +315,8 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 	return append(out, &pb.Reason{Code: workersBusy, Message: busy})
 }
 
-// limitReasons returns the reasons that do not depend on the available workers, such as a paused queue or a rate limit.
+// limitReasons returns the reasons that do not depend on the available workers, such as a paused
+// queue or a rate limit.
 func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	h := v.Hold(t.ID)
 	q, _ := v.Queue(t.Queue)
@@ -392,8 +396,8 @@ func CountOf[N int | uint32 | uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// noneOf formats a statement that applies to none of n workers, such as "the only worker of queue q doesn't take" or "none of the 3 workers
-// of queue q takes".
+// noneOf formats a statement that applies to none of n workers, such as "the only worker of queue q
+// doesn't take" or "none of the 3 workers of queue q takes".
 func noneOf(n int, of, does, doesnt string) string {
 	if n == 1 {
 		return fmt.Sprintf("the only worker %s %s", of, doesnt)
@@ -401,7 +405,8 @@ func noneOf(n int, of, does, doesnt string) string {
 	return fmt.Sprintf("none of the %d workers %s %s", n, of, does)
 }
 
-// fittingWorkers counts the connected workers that could run a task. If there are none, it returns the reason.
+// fittingWorkers counts the connected workers that could run a task. If there are none, it returns
+// the reason.
 func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *pb.Reason) {
 	serving := 0
 	kind := 0
@@ -483,7 +488,8 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 	return &pb.Reason{Code: code, Message: fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, text)}
 }
 
-// turn describes the tasks ahead of t, and estimates when t will start, unless one of the limits lasts beyond that estimate.
+// turn describes the tasks ahead of t, and estimates when t will start, unless one of the limits
+// lasts beyond that estimate.
 func (v explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s", CountOf(ahead, "task"), t.Queue)
@@ -520,7 +526,8 @@ func (v explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb
 	return r
 }
 
-// OperationsAhead returns the unfinished bulk operations that have yet to visit t. It does not evaluate their filters.
+// OperationsAhead returns the unfinished bulk operations that have yet to visit t. It does not
+// evaluate their filters.
 func OperationsAhead(v *raftfsm.View, t *task.Task) []task.Operation {
 	return slices.DeleteFunc(v.UnfinishedOperations(), func(op task.Operation) bool {
 		return op.Finished() || t.ID >= op.ID || uint64(t.ID) <= op.Cursor.A || !slices.Contains(op.States, t.State) ||
@@ -528,8 +535,8 @@ func OperationsAhead(v *raftfsm.View, t *task.Task) []task.Operation {
 	})
 }
 
-// Operations returns a reason for each operation whose filter matches t. It compiles filters, so it must not be called under the
-// state's lock.
+// Operations returns a reason for each operation whose filter matches t. It compiles filters, so it
+// must not be called under the state's lock.
 func Operations(ctx context.Context, ops []task.Operation, t *task.Task, now time.Time) (out []*pb.Reason) {
 	for i := range ops {
 		op := &ops[i]

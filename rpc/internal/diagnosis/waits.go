@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sampleEvery is how often a member notes which runs have an obstacle. A wait is overestimated by at most this much.
+// sampleEvery is how often a member notes which runs have an obstacle. A wait is overestimated by
+// at most this much.
 const sampleEvery = 5 * time.Second
 
 // obstacle is why a run makes no progress.
@@ -22,7 +23,8 @@ type obstacle struct {
 	cause   string
 }
 
-// obstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn, behind busy workers or a limit, is no obstacle.
+// obstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn, behind
+// busy workers or a limit, is no obstacle.
 func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	for _, id := range run.Pending {
 		if why := e.noWorker(e.liveTask(id)); why != nil {
@@ -38,7 +40,8 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	if run.Deferred != 0 {
 		return &obstacle{verdictOverdue, run.Deferred, "A run cannot reach its handler, because " + run.Unreached.Reason}
 	}
-	// Below task.LevelUnreached, and for workers of 0.5.0, only the pause shows why a task that was leased has been postponed.
+	// Below task.LevelUnreached, and for workers of 0.5.0, only the pause shows why a task that was
+	// leased has been postponed.
 	if t := e.liveTask(run.Waiting); t.State == task.Scheduled && !t.Reason.Suspended() && t.StartedAt != 0 {
 		if why := e.pausedWorkers(t); why.GetCode() == workersPaused {
 			return &obstacle{verdictOverdue, t.ID, causeOf(why)}
@@ -47,8 +50,9 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	return e.breakerObstacle(run)
 }
 
-// Waits measures for how long runs have had an obstacle. The replicated state shows only that a run has one now: a run that has worked
-// for an hour has no worker for a moment when its worker restarts. Every member measures, so that a new leader need not start again.
+// Waits measures for how long runs have had an obstacle. The replicated state shows only that a run
+// has one now: a run that has worked for an hour has no worker for a moment when its worker
+// restarts. Every member measures, so that a new leader need not start again.
 type Waits struct {
 	node node.Lessor
 	now  func() time.Time
@@ -126,7 +130,8 @@ func (w *Waits) heldSince(run *period) task.Time {
 	return min(since, cmp.Or(run.tasks.Unreached.Since, since)) // the run seems to have no obstacle while a worker tries again
 }
 
-// wasPostponed reports whether a sample has seen a task's retry postponed since its last failure. A running task does not show that.
+// wasPostponed reports whether a sample has seen a task's retry postponed since its last failure. A
+// running task does not show that.
 func (w *Waits) wasPostponed(r *task.RunRetry) bool {
 	at, ok := w.last.Load().postponed[r.ID]
 	return ok && at == r.FailedAt

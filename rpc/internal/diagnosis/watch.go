@@ -25,13 +25,15 @@ type Watch struct {
 	Waits  *Waits
 
 	mu sync.Mutex
-	// seen has, by schedule, the problem that was found last, for alert.ResolveDelay. A failed attempt or a wait leaves no record when it
-	// ends, so without this, the alerts and the metrics would each miss the brief problems that only the other has seen.
+	// seen has, by schedule, the problem that was found last, for alert.ResolveDelay. A failed
+	// attempt or a wait leaves no record when it ends, so without this, the alerts and the metrics
+	// would each miss the brief problems that only the other has seen.
 	seen map[task.ID]finding
 }
 
-// Examine calls visit for every schedule in this member's state, by name, with a report that quotes no errors. alerting is set while the
-// schedule is unhealthy, and for alert.ResolveDelay afterwards. A problem that is acknowledged does not count.
+// Examine calls visit for every schedule in this member's state, by name, with a report that quotes
+// no errors. alerting is set while the schedule is unhealthy, and for alert.ResolveDelay
+// afterwards. A problem that is acknowledged does not count.
 func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *ScheduleReport, alerting bool)) (err error) {
 	now := w.Now()
 	recent := func(f *finding) bool { return f != nil && now.Sub(time.UnixMicro(f.until)).Abs() < alert.ResolveDelay } // time can be rewound
@@ -61,7 +63,8 @@ func (r *ScheduleReport) needsAttention() bool {
 	return r.GetUnhealthy() && r.GetAcknowledgement() == nil
 }
 
-// fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the error, so it needs no permission.
+// fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the
+// error, so it needs no permission.
 func (e *Examiner) fingerprint(id task.ID) string {
 	t, _ := e.Machine.Task(id)
 	if filter.LastError(&t) == "" {
@@ -70,7 +73,8 @@ func (e *Examiner) fingerprint(id task.ID) string {
 	return filter.Fingerprint(&t).String()
 }
 
-// share remembers a report's current problem, or else adds the remembered problem to the report as one that has ended.
+// share remembers a report's current problem, or else adds the remembered problem to the report as
+// one that has ended.
 func (w *Watch) share(id task.ID, r *ScheduleReport, now task.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

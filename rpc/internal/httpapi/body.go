@@ -20,7 +20,8 @@ import (
 const (
 	// drainTimeout is how long the unread body of a refused request is discarded.
 	drainTimeout = time.Second
-	// maxOversized is how much of a body that is too large is discarded. Its sender would take a reset connection as a reason to retry.
+	// maxOversized is how much of a body that is too large is discarded. Its sender would take a
+	// reset connection as a reason to retry.
 	maxOversized = 8 * MaxBody
 )
 
@@ -40,7 +41,8 @@ func (a readAborter) Abort() {
 	_ = http.NewResponseController(a.w).SetReadDeadline(time.Unix(1, 0)) // unsupported only for bodies that are in memory
 }
 
-// readBody decodes a request's body within the memory budget. decode fills m, and is given no text if the body is blank.
+// readBody decodes a request's body within the memory budget. decode fills m, and is given no text
+// if the body is blank.
 func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m proto.Message, decode intake.Decoder) error {
 	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), m, decode)
 	if errors.Is(err, io.EOF) {
@@ -71,7 +73,8 @@ func labelEmptyObjectAsJSON(r *http.Request) {
 	}
 }
 
-// readJSON decodes the body of a route that has no protobuf message. A blank body leaves into unchanged.
+// readJSON decodes the body of a route that has no protobuf message. A blank body leaves into
+// unchanged.
 func (s *Server) readJSON(w http.ResponseWriter, r *http.Request, limit int, authenticated bool, into any) error {
 	memory := s.cfg.Budget.NewRequest()
 	defer memory.Release()
@@ -105,8 +108,8 @@ func bodyError(r *http.Request, err error) error {
 	return fault.Invalid("invalid request body: %s", strings.TrimPrefix(err.Error(), "json: "))
 }
 
-// drain discards the rest of a body. Many clients read no response until they have sent everything, and would otherwise see a reset
-// connection instead of the error.
+// drain discards the rest of a body. Many clients read no response until they have sent everything,
+// and would otherwise see a reset connection instead of the error.
 func drain(w http.ResponseWriter, r *http.Request, limit int64) {
 	if r.ContentLength == 0 {
 		return
@@ -116,7 +119,8 @@ func drain(w http.ResponseWriter, r *http.Request, limit int64) {
 	}
 }
 
-// drainUnlessExpecting is drain, except for a client that waits for permission to send, and therefore reads responses early.
+// drainUnlessExpecting is drain, except for a client that waits for permission to send, and
+// therefore reads responses early.
 func drainUnlessExpecting(w http.ResponseWriter, r *http.Request, limit int64) {
 	if r.Header.Get("Expect") == "" {
 		drain(w, r, limit)
@@ -139,7 +143,8 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// checkCluster applies Config.CheckCluster to a request. It looks up the route only if the server refuses requests.
+// checkCluster applies Config.CheckCluster to a request. It looks up the route only if the server
+// refuses requests.
 func (s *Server) checkCluster(r *http.Request) error {
 	err := s.cfg.CheckCluster("")
 	if err != nil {

@@ -23,9 +23,10 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// encoder writes a response as protojson does with UseProtoNames and EmitDefaultValues, except that it replaces invalid UTF-8 and can
-// embed JSON verbatim. It reads the generated structs directly, because protojson would take over a third of the server's CPU time per
-// task. It supports only the types that responses use. TestEncodeEqualsProtoJSON keeps the two encodings equal.
+// encoder writes a response as protojson does with UseProtoNames and EmitDefaultValues, except that
+// it replaces invalid UTF-8 and can embed JSON verbatim. It reads the generated structs directly,
+// because protojson would take over a third of the server's CPU time per task. It supports only the
+// types that responses use. TestEncodeEqualsProtoJSON keeps the two encodings equal.
 type encoder struct {
 	text   []byte
 	embeds bool // whether payload_json and result_json are filled in

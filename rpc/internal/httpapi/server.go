@@ -43,14 +43,16 @@ type Config struct {
 	Guard *access.Guard
 	// Dial connects to the gRPC server in this process.
 	Dial func(context.Context) (net.Conn, error)
-	// Direct serves a short request without the connection. The context has the request's incoming metadata.
+	// Direct serves a short request without the connection. The context has the request's incoming
+	// metadata.
 	Direct func(ctx context.Context, method string, request proto.Message) (proto.Message, error)
-	// LongRequests limits streams and waiting requests. LongPerConn of them share one connection from Dial.
+	// LongRequests limits streams and waiting requests. LongPerConn of them share one connection from
+	// Dial.
 	LongRequests, LongPerConn int
 	// Retired reports whether the member is about to stop.
 	Retired func() bool
-	// CheckCluster refuses a gRPC method if the server may have started a second cluster by accident. Some methods are exempt, but the
-	// empty name is not.
+	// CheckCluster refuses a gRPC method if the server may have started a second cluster by accident.
+	// Some methods are exempt, but the empty name is not.
 	CheckCluster func(method string) error
 	// Within derives a context that is cancelled when the member stops.
 	Within func(context.Context) (context.Context, func())
@@ -58,7 +60,8 @@ type Config struct {
 	LiveStreams prometheus.Gauge
 	// Budget limits the memory of request bodies.
 	Budget *intake.Budget
-	// RequiresCredentials is set if every client needs a token or a certificate, and Loopback if the port is on a loopback address.
+	// RequiresCredentials is set if every client needs a token or a certificate, and Loopback if the
+	// port is on a loopback address.
 	RequiresCredentials, Loopback bool
 	// OwnHosts are the server's configured addresses, and AllowedHosts those of its proxies.
 	OwnHosts     []string
@@ -115,7 +118,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // Close closes the connections to the gRPC server.
 func (s *Server) Close() error { return s.gateway.Close() }
 
-// newHTTP sets up the routes: the gateway under /v1/, metrics, probes, the OpenAPI files and the dashboard.
+// newHTTP sets up the routes: the gateway under /v1/, metrics, probes, the OpenAPI files and the
+// dashboard.
 func (s *Server) newHTTP() *http.Server {
 	mux := http.NewServeMux()
 	s.api = gateway.Slashes(http.HandlerFunc(s.serveAPI))
@@ -156,14 +160,16 @@ func (s *Server) newHTTP() *http.Server {
 	}
 }
 
-// serveProfiles calls the handlers of net/http/pprof. That package registers them only for GET, but pprof posts to /debug/pprof/symbol.
+// serveProfiles calls the handlers of net/http/pprof. That package registers them only for GET, but
+// pprof posts to /debug/pprof/symbol.
 func serveProfiles(w http.ResponseWriter, r *http.Request) {
 	handler, _ := http.DefaultServeMux.Handler(&http.Request{Method: http.MethodGet, URL: r.URL})
 	handler.ServeHTTP(w, r)
 }
 
-// alive serves the liveness probe. A removed member rejoins when it is restarted. That repairs a member that was removed because it did not
-// respond, but it would undo the removal of a working one.
+// alive serves the liveness probe. A removed member rejoins when it is restarted. That repairs a
+// member that was removed because it did not respond, but it would undo the removal of a working
+// one.
 func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 	if n, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool }); ok && n.RemovedWhileUnresponsive() {
 		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster while it did not respond: restart it to rejoin")
@@ -172,8 +178,9 @@ func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "ok")
 }
 
-// ready serves the readiness probe. A member is ready if it knows a leader and is not lagging behind it. A lack of disk space or memory
-// does not make it unready, because requests go to the leader anyway and outcomes are still accepted.
+// ready serves the readiness probe. A member is ready if it knows a leader and is not lagging
+// behind it. A lack of disk space or memory does not make it unready, because requests go to the
+// leader anyway and outcomes are still accepted.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	st := s.cfg.Node.Status()
 	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
@@ -216,8 +223,8 @@ func (s *Server) guarded(a access.Action, next http.Handler) http.Handler {
 	})
 }
 
-// closeWhenRetired closes each connection after its response once the member is about to stop. A client that kept the connection open could
-// have its next request cut off by the shutdown.
+// closeWhenRetired closes each connection after its response once the member is about to stop. A
+// client that kept the connection open could have its next request cut off by the shutdown.
 func (s *Server) closeWhenRetired(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.cfg.Retired() {
@@ -227,7 +234,8 @@ func (s *Server) closeWhenRetired(next http.Handler) http.Handler {
 	})
 }
 
-// requireCertificate rejects clients without a certificate if the server requires one. Probes are exempt, because they cannot present one.
+// requireCertificate rejects clients without a certificate if the server requires one. Probes are
+// exempt, because they cannot present one.
 func (s *Server) requireCertificate(next http.Handler) http.Handler {
 	if s.cfg.Security == nil || !s.cfg.Security.Clients {
 		return next

@@ -19,12 +19,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A writeDecoder decodes a request to any route but a GET. A dropped option could turn a careful request into a destructive one, so:
+// A writeDecoder decodes a request to any route but a GET. A dropped option could turn a careful
+// request into a destructive one, so:
 //
-//   - A field is honored in the path, the query and the body, and refused if they give it different values.
+//   - A field is honored in the path, the query and the body, and refused if they give it different
+//     values.
 //   - A name that is a field only of other requests is refused.
-//   - Any other name is refused where the OpenAPI description puts the route's fields. Elsewhere it is ignored, except that a destructive
-//     route refuses it if it has a value.
+//   - Any other name is refused where the OpenAPI description puts the route's fields. Elsewhere it
+//     is ignored, except that a destructive route refuses it if it has a value.
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
@@ -156,7 +158,8 @@ func (d *writeDecoder) setQuery() error {
 	return nil
 }
 
-// copyField copies a field, or the entries of a map. It reports false if the body has given another value or another alternative.
+// copyField copies a field, or the entries of a map. It reports false if the body has given another
+// value or another alternative.
 func (d *writeDecoder) copyField(from, to protoreflect.Message, field protoreflect.FieldDescriptor) (agrees bool) {
 	value := from.Get(field)
 	if field.IsMap() {
@@ -181,8 +184,9 @@ func (d *writeDecoder) copyField(from, to protoreflect.Message, field protorefle
 	return true
 }
 
-// setParameter sets the field in the path. An empty value elsewhere is no conflict, because generated clients send one.
-// Nor is the name in a schedule that was read from the API: putting it under another name copies it.
+// setParameter sets the field in the path. An empty value elsewhere is no conflict, because
+// generated clients send one. Nor is the name in a schedule that was read from the API: putting it
+// under another name copies it.
 func (d *writeDecoder) setParameter() error {
 	field := d.route.parameter
 	stored, _ := d.request.Interface().(*pb.PutScheduleRequest)

@@ -22,7 +22,8 @@ const (
 	maxWait     = 60 // seconds
 )
 
-// WaitTask returns when the task has ended, has left the given state or has saved the given checkpoint, or after a timeout.
+// WaitTask returns when the task has ended, has left the given state or has saved the given
+// checkpoint, or after a timeout.
 func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.WaitTaskResponse, error) {
 	ref, err := message.ParseTaskRef("id", req.GetId(), req)
 	if err != nil {
@@ -64,8 +65,9 @@ func WaitDuration(seconds float64) (time.Duration, error) {
 	return time.Duration(seconds * float64(time.Second)), nil
 }
 
-// Await makes a request of another service wait on the leader for up to d. It calls check at once, and again when the task changes its
-// state or the channel from the last call is closed. It returns when check returns no channel.
+// Await makes a request of another service wait on the leader for up to d. It calls check at once,
+// and again when the task changes its state or the channel from the last call is closed. It returns
+// when check returns no channel.
 func (s *Service) Await(ctx context.Context, id task.ID, d time.Duration, check func(context.Context) (<-chan struct{}, error)) error {
 	team := access.From(ctx).Team()
 	if !s.waiters.Take(team, 1) {
@@ -186,8 +188,8 @@ func (s *Service) wait(ctx context.Context, a *awaited, d time.Duration) (*pb.Wa
 	return out, nil
 }
 
-// refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and the wait is already over, it returns
-// the result, so that clients can still poll.
+// refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and
+// the wait is already over, it returns the result, so that clients can still poll.
 func (s *Service) refuseWait(ctx context.Context, a *awaited) (*pb.WaitTaskResponse, error) {
 	if a.GetCheckpoint() != "" {
 		if out, err := s.read(ctx, a, false, false); err != nil || out.GetDone() {
@@ -197,7 +199,8 @@ func (s *Service) refuseWait(ctx context.Context, a *awaited) (*pb.WaitTaskRespo
 	return nil, fault.ErrWaiters
 }
 
-// read returns the response for the task's current state. left means that an event has shown the task leaving a.leaves.
+// read returns the response for the task's current state. left means that an event has shown the
+// task leaving a.leaves.
 func (s *Service) read(ctx context.Context, a *awaited, stale, left bool) (*pb.WaitTaskResponse, error) {
 	t, at, err := node.ReadTask(ctx, s.node, a.id, stale)
 	if err != nil {

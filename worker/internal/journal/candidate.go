@@ -16,8 +16,8 @@ const maxPoll = time.Second
 // errAbandoned ends an attempt of a candidate without a record.
 var errAbandoned = errors.New("the step has lost its race")
 
-// candidate is a step that runs when First or All needs it. Each of its attempts is a call of Step in a goroutine and scope of its own, so
-// that its backoff suspends nothing else.
+// candidate is a step that runs when First or All needs it. Each of its attempts is a call of Step
+// in a goroutine and scope of its own, so that its backoff suspends nothing else.
 type candidate struct {
 	ctx     context.Context
 	journal *Journal
@@ -31,7 +31,8 @@ type candidate struct {
 	lost   bool
 }
 
-// Candidate returns the handle of a step, without running it. call must call Step with the same name and the rules of Run.
+// Candidate returns the handle of a step, without running it. call must call Step with the same
+// name and the rules of Run.
 func Candidate(ctx context.Context, name string, call Func) (Handle, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -72,7 +73,8 @@ func (h Handle) AwaitEnd(ctx context.Context) {
 // backoff returns the sleep before the next attempt, or nil. The caller holds mu.
 func (c *candidate) backoff() *slot { return c.journal.backoffOf(c.slot.name) }
 
-// hasEnded reports whether the journal has the step's value, final failure or interruption. The caller holds mu.
+// hasEnded reports whether the journal has the step's value, final failure or interruption. The
+// caller holds mu.
 func (c *candidate) hasEnded() bool {
 	e := c.slot.entry()
 	return e != nil && !e.GetReopened() && c.backoff().entry() == nil
@@ -103,8 +105,8 @@ func (c *candidate) launch(parent *scope) {
 	}()
 }
 
-// abandonable returns fn or, for a candidate, a function that returns errAbandoned as soon as the step has lost. If fn ignores its context,
-// it is left running.
+// abandonable returns fn or, for a candidate, a function that returns errAbandoned as soon as the
+// step has lost. If fn ignores its context, it is left running.
 func (c *stepCall) abandonable(fn Func) Func {
 	if c.abandon == nil {
 		return fn
@@ -142,8 +144,9 @@ func (c *candidate) end(branch *scope, e ending) {
 	j.notify()
 }
 
-// drive runs the attempts of candidates until done, which is called with mu held, returns true. It suspends the scope if all of them wait
-// for a retry. race, which may be nil, is the servers' race of the other handles, and deadline is the first of their deadlines.
+// drive runs the attempts of candidates until done, which is called with mu held, returns true. It
+// suspends the scope if all of them wait for a retry. race, which may be nil, is the servers' race
+// of the other handles, and deadline is the first of their deadlines.
 func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadline time.Time, done func() bool) error {
 	j := s.journal
 	for polled := time.Now(); ; {
@@ -182,7 +185,8 @@ func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadl
 	}
 }
 
-// launchDue starts the attempts that are due, and returns what the other candidates wait for. The caller holds mu.
+// launchDue starts the attempts that are due, and returns what the other candidates wait for. The
+// caller holds mu.
 func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
 	for _, c := range steps {
 		if c.isDue() {
@@ -212,7 +216,8 @@ func firstOf(waits []wait) wait {
 	return first
 }
 
-// abandon stops the running attempts of candidates, and returns when none can write to the journal any more.
+// abandon stops the running attempts of candidates, and returns when none can write to the journal
+// any more.
 func (j *Journal) abandon(steps []*candidate) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -42,8 +42,9 @@ func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []by
 	return c, c.value, true, err
 }
 
-// Save overwrites the checkpoint, and removes the entries whose names start with one of the prefixes. It also writes after ctx is done, so
-// that a handler can save its progress at a shutdown, but then returns the context's error.
+// Save overwrites the checkpoint, and removes the entries whose names start with one of the
+// prefixes. It also writes after ctx is done, so that a handler can save its progress at a
+// shutdown, but then returns the context's error.
 func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) error {
 	s, err := enter(ctx, key{})
 	if err != nil {
@@ -91,7 +92,8 @@ func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error
 	}
 	w.SaveNumber = number
 	recorded, old := j.lookup(c.key).entry(), j.prepareForget(w, prefixes)
-	// An unchanged value keeps its revision, so that the servers do not count it as progress. They cannot compare encrypted values.
+	// An unchanged value keeps its revision, so that the servers do not count it as progress. They
+	// cannot compare encrypted values.
 	changed := recorded == nil || !bytes.Equal(value, c.value)
 	w.Revision = recorded.GetRevision()
 	if changed {
@@ -113,11 +115,12 @@ func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error
 	return nil
 }
 
-// Restarted reports whether a checkpoint has restarted the count of attempts, which makes this attempt the first.
+// Restarted reports whether a checkpoint has restarted the count of attempts, which makes this
+// attempt the first.
 func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
-// prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from that to the write. It keeps signals that
-// this attempt has not waited for.
+// prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from
+// that to the write. It keeps signals that this attempt has not waited for.
 func (j *Journal) prepareForget(w *pb.JournalWrite, prefixes []string) (old []*slot) {
 	if len(prefixes) == 0 {
 		return nil
@@ -141,7 +144,8 @@ func (j *Journal) prepareForget(w *pb.JournalWrite, prefixes []string) (old []*s
 	return old
 }
 
-// commonPrefix returns the prefix that starts a new iteration for all of several, because a write has only one.
+// commonPrefix returns the prefix that starts a new iteration for all of several, because a write
+// has only one.
 func commonPrefix(prefixes []string) string {
 	common := prefixes[0]
 	for _, p := range prefixes {
@@ -152,7 +156,8 @@ func commonPrefix(prefixes []string) string {
 	return strings.ToValidUTF8(common, "")
 }
 
-// IdempotencyKey returns the key of a step, which is the same in all attempts and differs between the iterations of a loop.
+// IdempotencyKey returns the key of a step, which is the same in all attempts and differs between
+// the iterations of a loop.
 func (j *Journal) IdempotencyKey(name string) string {
 	j.loading.Do(j.load)
 	j.mu.Lock()

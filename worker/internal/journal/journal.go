@@ -1,5 +1,6 @@
-// Package journal implements durable steps on encoded values: it replays a task's journal, writes new entries, and decides when an attempt
-// suspends. Package steps is its typed, public form. docs/adr/0024 states the rules for failures.
+// Package journal implements durable steps on encoded values: it replays a task's journal, writes
+// new entries, and decides when an attempt suspends. Package steps is its typed, public form.
+// docs/adr/0024 states the rules for failures.
 package journal
 
 import (
@@ -40,11 +41,14 @@ type Postponer interface {
 
 // Warner logs warnings.
 type Warner interface {
-	// WarnOfOlderReceive is called when a receive starts while an older one, which gets the next message, waits on the same mailbox.
+	// WarnOfOlderReceive is called when a receive starts while an older one, which gets the next
+	// message, waits on the same mailbox.
 	WarnOfOlderReceive(mailbox, older, newer string)
-	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total recorded steps. It gets the first names.
+	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total
+	// recorded steps. It gets the first names.
 	WarnOfMissedSteps(names []string, total int)
-	// WarnOfCaughtSnooze is called when an attempt suspends although a step has returned a snooze, so that a replay runs the step again.
+	// WarnOfCaughtSnooze is called when an attempt suspends although a step has returned a snooze, so
+	// that a replay runs the step again.
 	WarnOfCaughtSnooze(step string)
 }
 
@@ -67,7 +71,8 @@ type Attempt struct {
 	Cancel context.CancelCauseFunc
 	// Goroutine is the goroutine that calls the handler.
 	Goroutine Goroutine
-	// Patience, if not 0, limits the time for which an operation waits for other branches that are not in an operation.
+	// Patience, if not 0, limits the time for which an operation waits for other branches that are
+	// not in an operation.
 	Patience time.Duration
 	// StepAsRun gives every Step the rules of Run.
 	StepAsRun bool
@@ -77,9 +82,11 @@ type Attempt struct {
 
 // Journal is one attempt's view of its task's journal. It allocates nothing until the first operation.
 type Journal struct {
-	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The end of the session does not cancel it.
+	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The
+	// end of the session does not cancel it.
 	OutlivesSession atomic.Bool
-	// Delegated is set by a handler that lets another program use the journal. The attempt cannot see which steps that program reaches.
+	// Delegated is set by a handler that lets another program use the journal. The attempt cannot see
+	// which steps that program reaches.
 	Delegated atomic.Bool
 
 	attempt  Attempt
@@ -91,7 +98,8 @@ type Journal struct {
 	restarted, progressed, startedStep atomic.Bool
 	// attemptsLeft is from the results of writes, or 0 before the first. It is written under mu.
 	attemptsLeft atomic.Uint32
-	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
+	// settling is held while failures are written or confirmed, so that no operation starts before
+	// they are durable.
 	settling longlock.Mutex
 	// patching is held while a patch is decided, so that concurrent calls get one answer.
 	patching longlock.Mutex
@@ -211,7 +219,8 @@ func (j *Journal) patience(d time.Duration) time.Duration {
 	return d
 }
 
-// startOperation starts an operation, which the caller must end with leave. unsettled reports whether there are open failures.
+// startOperation starts an operation, which the caller must end with leave. unsettled reports
+// whether there are open failures.
 func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 	s, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
@@ -233,8 +242,8 @@ func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 	return s, len(j.open) > 0, nil
 }
 
-// enter is startOperation for an operation that may depend on earlier failures. It records them, except for that of the step that is being called
-// again.
+// enter is startOperation for an operation that may depend on earlier failures. It records them,
+// except for that of the step that is being called again.
 func enter(ctx context.Context, retried key) (*scope, error) {
 	s, unsettled, err := startOperation(ctx)
 	if !unsettled {
@@ -251,8 +260,9 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 	return s, nil
 }
 
-// enterLive is enter for operations that must not start after the attempt was cancelled. If only the handler has cancelled ctx, recorded
-// entries are still replayed, because the first run reached them before the cancellation.
+// enterLive is enter for operations that must not start after the attempt was cancelled. If only
+// the handler has cancelled ctx, recorded entries are still replayed, because the first run reached
+// them before the cancellation.
 func enterLive(ctx context.Context, retried key) (*scope, error) {
 	if ctx.Err() != nil {
 		if j := From(ctx); j == nil || j.ctx.Err() != nil {
@@ -262,8 +272,9 @@ func enterLive(ctx context.Context, retried key) (*scope, error) {
 	return enter(ctx, retried)
 }
 
-// interrupted returns err, the error of an operation whose context is done. If the attempt itself was cancelled, it also ends with err:
-// a handler that logs errors and continues would otherwise skip its remaining steps at a shutdown, and complete. j may be nil.
+// interrupted returns err, the error of an operation whose context is done. If the attempt itself
+// was cancelled, it also ends with err: a handler that logs errors and continues would otherwise
+// skip its remaining steps at a shutdown, and complete. j may be nil.
 func (j *Journal) interrupted(err error) error {
 	if j == nil || j.ctx.Err() == nil {
 		return err
@@ -301,7 +312,8 @@ func (s *scope) leave() {
 	j.notify()
 }
 
-// changes returns a channel that is closed when an entry is reached, an operation ends or the attempt ends. The caller holds mu.
+// changes returns a channel that is closed when an entry is reached, an operation ends or the
+// attempt ends. The caller holds mu.
 func (j *Journal) changes() <-chan struct{} {
 	if j.changed == nil {
 		j.changed = make(chan struct{})
@@ -317,8 +329,8 @@ func (j *Journal) notify() {
 	}
 }
 
-// fail ends the attempt with err. A handler could otherwise mistake a problem with the journal for the failure of a step, and take a path
-// that a replay would not take.
+// fail ends the attempt with err. A handler could otherwise mistake a problem with the journal for
+// the failure of a step, and take a path that a replay would not take.
 func (j *Journal) fail(err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

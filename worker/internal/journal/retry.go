@@ -16,9 +16,10 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
-// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep that is marked as a
-// backoff, and whose name ends in protocol.RetrySuffix. Older workers and servers know only the name. The write that records the value or the
-// final failure removes the sleep. All SDKs use this form.
+// While a step waits for a retry, its entry is failed and has the number of the attempt, and there
+// is a sleep that is marked as a backoff, and whose name ends in protocol.RetrySuffix. Older
+// workers and servers know only the name. The write that records the value or the final failure
+// removes the sleep. All SDKs use this form.
 // attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
 const attemptPrefix = "attempt %d failed: "
 
@@ -31,14 +32,14 @@ type FailureLog interface {
 	LogStepFailure(step string, attempt int, message string, last bool)
 }
 
-// Policy decides whether a step runs again after an attempt fails, and after what backoff. requested is the delay that the error asks for,
-// or 0. Attempts are numbered from 1.
+// Policy decides whether a step runs again after an attempt fails, and after what backoff.
+// requested is the delay that the error asks for, or 0. Attempts are numbered from 1.
 type Policy func(attempt int, err error) (retry bool, backoff, requested time.Duration)
 
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + protocol.RetrySuffix} }
 
-// backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a backoff if its name says so. The caller
-// holds mu.
+// backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a
+// backoff if its name says so. The caller holds mu.
 func (j *Journal) backoffOf(step string) *slot {
 	s := j.slots[retryKey(step)]
 	if e := s.entry(); e == nil || e.Backoff != nil && !e.GetBackoff() {
@@ -65,8 +66,8 @@ func (c *stepCall) backoff() *slot {
 // errRetryDue means that a step's backoff has ended during the attempt.
 var errRetryDue = errors.New("the step runs again")
 
-// awaitRetry returns nil if the step is due to run again. Only Run calls its function twice in one attempt, and not for a script, whose
-// command has consumed its input.
+// awaitRetry returns nil if the step is due to run again. Only Run calls its function twice in one
+// attempt, and not for a script, whose command has consumed its input.
 func (c *stepCall) awaitRetry(backoff *slot) error {
 	var due time.Time
 	if c.Run && patienceOf(c.ctx) == nil {
@@ -79,8 +80,9 @@ func (c *stepCall) awaitRetry(backoff *slot) error {
 	return nil
 }
 
-// failedAttempts returns the number of failed attempts that the journal records for the step. It returns 0 if there is no backoff sleep,
-// or if the sleep was written but the step's entry was lost.
+// failedAttempts returns the number of failed attempts that the journal records for the step. It
+// returns 0 if there is no backoff sleep, or if the sleep was written but the step's entry was
+// lost.
 func (c *stepCall) failedAttempts() int {
 	if c.backoff() == nil {
 		return 0
@@ -92,8 +94,8 @@ func (c *stepCall) failedAttempts() int {
 	return n
 }
 
-// failAttempt records the error of a step that has a policy, and returns the error for the handler. late means that the task's timeout is
-// nearly used up.
+// failAttempt records the error of a step that has a policy, and returns the error for the handler.
+// late means that the task's timeout is nearly used up.
 func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	j, k := c.journal, c.slot.key
 	attempt := c.failedAttempts() + 1
@@ -158,7 +160,8 @@ func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	return c.deliverRun(e, d)
 }
 
-// plainFailure is all that the handler learns about the final failure of Run, besides its message. All SDKs use this form.
+// plainFailure is all that the handler learns about the final failure of Run, besides its message.
+// All SDKs use this form.
 type plainFailure struct {
 	Type    string          `json:"type"`
 	Code    string          `json:"code"`

@@ -185,8 +185,8 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	return value, nil
 }
 
-// failed returns the handler's error for the error of the step's function. cancelled means that its context was cancelled, and late that it
-// has used up the task's timeout.
+// failed returns the handler's error for the error of the step's function. cancelled means that its
+// context was cancelled, and late that it has used up the task's timeout.
 func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) error {
 	j := c.journal
 	j.mu.Lock()
@@ -223,7 +223,8 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	return c.failAttempt(err, run, late)
 }
 
-// deliver notes a failure that the handler is about to see, and returns its error. Unless it is final, the step can be called again.
+// deliver notes a failure that the handler is about to see, and returns its error. Unless it is
+// final, the step can be called again.
 func (c *stepCall) deliver(f *failure, final bool) error {
 	j := c.journal
 	f.slot, f.delivered = c.slot, time.Now()
@@ -242,7 +243,8 @@ func (c *stepCall) deliver(f *failure, final bool) error {
 	return f.err
 }
 
-// Now records a step without a value, and returns when it finished on the servers' clock. All SDKs round that down to a millisecond.
+// Now records a step without a value, and returns when it finished on the servers' clock. All SDKs
+// round that down to a millisecond.
 func Now(ctx context.Context, name string) (time.Time, error) {
 	j := From(ctx)
 	if j == nil {

@@ -20,11 +20,13 @@ const (
 	refreshPause = 100 * time.Millisecond
 	// goroutineGrace is how long a wait lets other goroutines work outside operations.
 	goroutineGrace = 500 * time.Millisecond
-	// maxOwnerDelay bounds the time for which the goroutine of the handler waits for steps in other goroutines, which may be waiting for it.
+	// maxOwnerDelay bounds the time for which the goroutine of the handler waits for steps in other
+	// goroutines, which may be waiting for it.
 	maxOwnerDelay = 5 * time.Second
 )
 
-// Patience returns how long a wait should let other branches work outside operations. It is 0 if there are none.
+// Patience returns how long a wait should let other branches work outside operations. It is 0 if
+// there are none.
 type Patience func() time.Duration
 
 type patienceKey struct{}
@@ -34,8 +36,9 @@ func WithPatience(ctx context.Context, p Patience) context.Context {
 	return context.WithValue(ctx, patienceKey{}, p)
 }
 
-// Stalls is called repeatedly while a wait is parked. It returns how many running steps cannot end before a wait does. They do not delay
-// the suspension, so their functions must return ErrStalled after it.
+// Stalls is called repeatedly while a wait is parked. It returns how many running steps cannot end
+// before a wait does. They do not delay the suspension, so their functions must return ErrStalled
+// after it.
 type Stalls func() int
 
 type stallsKey struct{}
@@ -94,7 +97,8 @@ func deadlineOf(s *slot) time.Time {
 	return time.Time{}
 }
 
-// waitFor returns nil if all slots are ready, or become ready while other branches work. due is when they will be at the latest, or zero.
+// waitFor returns nil if all slots are ready, or become ready while other branches work. due is
+// when they will be at the latest, or zero.
 func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) error {
 	w := wait{due: due}
 	for _, slot := range slots {
@@ -113,7 +117,8 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 	return s.suspend(ctx, w)
 }
 
-// refresh fetches the current state of a due wait's pending entries by repeating their writes. It reports whether the wait is over.
+// refresh fetches the current state of a due wait's pending entries by repeating their writes. It
+// reports whether the wait is over.
 func (j *Journal) refresh(w *wait) (ready bool) {
 	j.settling.Lock()
 	defer j.settling.Unlock()
@@ -138,9 +143,10 @@ func (j *Journal) refresh(w *wait) (ready bool) {
 // yield waits for an entry that does not exist, so the task resumes at once, with a new timeout.
 var yield = wait{numbers: []uint32{math.MaxUint32}}
 
-// suspend suspends the scope, which stops all its goroutines at their next operation. It first parks the caller until they are waiting too
-// or seem to be done, so that a wait does not starve them or hide their errors. It returns nil if the wait ends meanwhile. The caller has
-// entered an operation.
+// suspend suspends the scope, which stops all its goroutines at their next operation. It first
+// parks the caller until they are waiting too or seem to be done, so that a wait does not starve
+// them or hide their errors. It returns nil if the wait ends meanwhile. The caller has entered an
+// operation.
 func (s *scope) suspend(ctx context.Context, w wait) error {
 	j, owner := s.journal, s.isOwner(ctx)
 	w.forked = !owner
@@ -185,8 +191,8 @@ func (s *scope) unpark() {
 	s.journal.notify()
 }
 
-// park blocks while other goroutines of the scope are working, or other branches of Parallel if the wait has a deadline. It reports whether
-// the wait has ended, and the attempt may continue.
+// park blocks while other goroutines of the scope are working, or other branches of Parallel if the
+// wait has a deadline. It reports whether the wait has ended, and the attempt may continue.
 func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 	j, begin := s.journal, time.Now()
 	patience := patienceOf(ctx)
@@ -255,7 +261,8 @@ func (j *Journal) postpone(w *wait) {
 	}
 }
 
-// hasWorkingSibling reports whether another branch of Parallel has neither returned nor parked. The caller is parked, and holds mu.
+// hasWorkingSibling reports whether another branch of Parallel has neither returned nor parked. The
+// caller is parked, and holds mu.
 func (s *scope) hasWorkingSibling() bool {
 	for own := 0; s.group != nil; s, own = s.parent, 1 {
 		if s.group.running > own {
@@ -265,7 +272,8 @@ func (s *scope) hasWorkingSibling() bool {
 	return false
 }
 
-// Suspension returns what a suspended attempt waits for. With several waits, the task resumes when the first of them may be over.
+// Suspension returns what a suspended attempt waits for. With several waits, the task resumes when
+// the first of them may be over.
 func (j *Journal) Suspension() *pb.Suspension {
 	j.mu.Lock()
 	defer j.mu.Unlock()
