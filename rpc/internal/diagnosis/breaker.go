@@ -17,8 +17,8 @@ import (
 const breakerOpen = "breaker_open"
 
 // withBreaker adds a waiting task's open breaker to the reasons for its state.
-func (v explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
-	breaker, open := v.BreakerOn(t.ID)
+func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
+	breaker, open := e.View.BreakerOn(t.ID)
 	if !open {
 		return reasons
 	}
@@ -26,7 +26,7 @@ func (v explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 	if breaker.NextProbe != 0 {
 		probe = "the next probe may start at " + clock(breaker.NextProbe)
 	}
-	text := "is waiting because " + v.breakerText(t.Queue, breaker) + "; " + probe
+	text := "is waiting because " + e.breakerText(t.Queue, breaker) + "; " + probe
 	reason := &pb.Reason{Code: breakerOpen, Message: text + wayOut(t.Queue, breaker)}
 
 	// Probes do not follow the queue's order, and the workers may be idle between them.
@@ -44,10 +44,10 @@ func (v explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 }
 
 // breakerText describes an open breaker, with its last error if that may be quoted.
-func (v explainer) breakerText(queue string, breaker task.OpenBreaker) string {
+func (e explainer) breakerText(queue string, breaker task.OpenBreaker) string {
 	last := "task " + breaker.LastTask.String()
-	if v.reads(queue) && breaker.LastError != "" {
-		last += ", " + filter.ErrorSummary(v.BreakerError(breaker))
+	if e.reads(queue) && breaker.LastError != "" {
+		last += ", " + filter.ErrorSummary(e.View.BreakerError(breaker))
 	}
 	return fmt.Sprintf("the circuit breaker of %s has been open since %s (last failure: %s)",
 		targetText(breaker.Target, queue), clock(breaker.OpenedAt), last)
@@ -66,7 +66,7 @@ func wayOut(queue string, breaker task.OpenBreaker) string {
 // breakerHealth is pendingHealth for a queue with an open breaker. The breaker is the verdict only
 // if there is nothing else to report.
 func (e *Examiner) breakerHealth(q *task.Queue) *pb.QueueHealth {
-	backlog := e.BreakerBacklog(q.Name)
+	backlog := e.View.BreakerBacklog(q.Name)
 	other := e.waitHealth(q, backlog.Other.ID, backlog.Other.Since, backlog.Other.Since)
 
 	// These tasks wait for a worker only once a probe is due.
@@ -89,7 +89,7 @@ func (e *Examiner) breakerHealth(q *task.Queue) *pb.QueueHealth {
 		return other
 	}
 
-	breaker := e.OpenBreakers(q.Name, "", 1)[0]
+	breaker := e.View.OpenBreakers(q.Name, "", 1)[0]
 	text := e.breakerText(q.Name, breaker) + wayOut(q.Name, breaker)
 	return &pb.QueueHealth{
 		Verdict: verdictLimited,
@@ -102,7 +102,7 @@ func (e *Examiner) breakerHealth(q *task.Queue) *pb.QueueHealth {
 // kindBreaker describes the breaker of a queue's kinds that has been open for longest. Those of
 // fair keys cause no warning, because among many customers, one is always down.
 func (e *Examiner) kindBreaker(q *task.Queue) Symptom {
-	breaker, open := e.OldestKindBreaker(q.Name)
+	breaker, open := e.View.OldestKindBreaker(q.Name)
 	symptom := Symptom{Since: breaker.OpenedAt, Task: breaker.LastTask}
 	if open && e.now-symptom.Since >= breakerAfter {
 		symptom.Warning = capitalized(e.breakerText(q.Name, breaker)) + wayOut(q.Name, breaker) + "."
@@ -116,7 +116,7 @@ func (e *Examiner) breakerObstacle(run *task.RunTasks) *obstacle {
 	for _, id := range append([]task.ID{run.Retrying, run.Running}, run.Pending...) {
 		t := e.liveTask(id)
 		breaker, open := e.breakerOf(t)
-		if _, held := e.HoldOn(id); !open || held {
+		if _, held := e.View.HoldOn(id); !open || held {
 			continue
 		}
 		waited := t.StartedAt - max(run.Created, breaker.OpenedAt)
@@ -133,7 +133,7 @@ func (e *Examiner) breakerOf(t *task.Task) (task.OpenBreaker, bool) {
 		{Scope: task.HoldKind, Name: t.Kind},
 		{Scope: task.HoldKey, Name: t.FairKey},
 	} {
-		found := e.OpenBreakers(t.Queue, target.Name, 1)
+		found := e.View.OpenBreakers(t.Queue, target.Name, 1)
 		if len(found) > 0 && found[0].Target == target {
 			return found[0], true
 		}

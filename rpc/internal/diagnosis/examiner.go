@@ -71,7 +71,7 @@ func NewExaminer(v *raftfsm.View, keeper *session.Keeper, now time.Time, reads f
 
 // liveTask returns a live task, without its errors if they may not be quoted.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
-	t, _ := e.Machine.Task(id)
+	t, _ := e.View.Machine.Task(id)
 	if !e.reads(t.Queue) {
 		t.Errors = nil
 	}
@@ -81,7 +81,7 @@ func (e *Examiner) liveTask(id task.ID) *task.Task {
 // noWorker returns why no connected worker can take a task, or nil if one can.
 func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
 	if e.unserved == nil {
-		e.sessions, e.unserved = e.Sessions(), map[workKind]*pb.Reason{}
+		e.sessions, e.unserved = e.View.Sessions(), map[workKind]*pb.Reason{}
 	}
 	key := workKind{t.Queue, t.Kind, t.Failure != nil}
 	if why, known := e.unserved[key]; known && len(t.Require) == 0 {
@@ -98,7 +98,7 @@ func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
 // position, which is expensive to count. It also omits its breaker, which breaker.go judges
 // separately.
 func (e *Examiner) why(t *task.Task) *pb.Reason {
-	if _, suspended := e.Suspended(); suspended || t.State != task.Pending {
+	if _, suspended := e.View.Suspended(); suspended || t.State != task.Pending {
 		return e.explain(t)[0]
 	}
 	if held := e.holdReasons(t); len(held) > 0 { // autoscalers ignore held tasks, so there may be no workers

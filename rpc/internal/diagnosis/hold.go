@@ -13,13 +13,13 @@ import (
 const heldCode = "held"
 
 // holdReasons returns a reason if a hold covers a task, or covers the task with the same ordered key that must run before it.
-func (v explainer) holdReasons(t *task.Task) []*pb.Reason {
+func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
 	subject := "is held"
-	h, held := v.HoldOn(t.ID)
+	h, held := e.View.HoldOn(t.ID)
 	if !held {
-		limits := v.Hold(t.ID)
+		limits := e.View.Hold(t.ID)
 		ahead := cmp.Or(limits.Singleton, limits.Earlier)
-		h, held = v.HoldOn(ahead)
+		h, held = e.View.HoldOn(ahead)
 		subject = fmt.Sprintf("is waiting for task %s, which has the same ordered singleton key and is held", ahead)
 	}
 	if !held {

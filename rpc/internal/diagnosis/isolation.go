@@ -13,7 +13,7 @@ const isolated = "isolated"
 
 // isolation returns a reason if any of a pending task's workers holds a task that it is kept apart from. It also returns the number of the
 // other workers that could take the task.
-func (v explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
+func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	var history []string
 	if t.WorkerDeaths > 0 {
 		history = append(history, "has had "+CountOf(uint32(t.WorkerDeaths), "worker death"))
@@ -25,10 +25,10 @@ func (v explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 		return nil, 0
 	}
 	var closed []string
-	for _, s := range v.Sessions() {
+	for _, s := range e.View.Sessions() {
 		switch {
 		case !canLease(&s, t):
-		case v.KeptApart(t.ID, s.ID):
+		case e.View.KeptApart(t.ID, s.ID):
 			closed = append(closed, s.Worker)
 		default:
 			others++

@@ -52,7 +52,7 @@ func (x *scheduleExam) unfinishedRuns(createdBy task.Time) (runs []*period) {
 		if run.State != task.DeadLetter || run.Created > createdBy {
 			continue
 		}
-		if tasks := x.RunTasks(run.ID, run.Group); tasks.Retrying != 0 {
+		if tasks := x.View.RunTasks(run.ID, run.Group); tasks.Retrying != 0 {
 			runs = append(runs, &period{Run: run, tasks: tasks})
 		}
 	}
@@ -84,7 +84,7 @@ func (x *scheduleExam) retriesInPause() []leftover {
 func (x *scheduleExam) outdatedRuns() (found []leftover) {
 	// In a run that is newer than the definition, any difference is an operator's correction of the task.
 	for _, run := range x.unfinishedRuns(x.of.UpdatedAt) {
-		drift, ok := x.FirstDrift(x.of, &run.Run, x.troubledTasks(&run.tasks))
+		drift, ok := x.View.FirstDrift(x.of, &run.Run, x.troubledTasks(&run.tasks))
 		if !ok {
 			continue
 		}

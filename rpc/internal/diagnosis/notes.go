@@ -14,7 +14,7 @@ func (f *finding) isAcknowledged(notes *task.ScheduleNotes) bool {
 
 // lastFailure returns when a run last failed, apart from the attempts that an acknowledgement covers.
 func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time {
-	if x.RetriesAcknowledged(x.of.Name, run) {
+	if x.View.RetriesAcknowledged(x.of.Name, run) {
 		return tasks.LastDeath
 	}
 	return tasks.LastFailure
@@ -23,7 +23,7 @@ func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time 
 // hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. An
 // operator who acknowledges a run's retries expects it to be late, but not to hang.
 func (x *scheduleExam) hasDeadlinePerAttempt(run task.ID) bool {
-	return x.of.Policy.Deadline == 0 && x.RetriesAcknowledged(x.of.Name, run)
+	return x.of.Policy.Deadline == 0 && x.View.RetriesAcknowledged(x.of.Name, run)
 }
 
 // lateSince returns when a late run became a problem, for the comparison with an acknowledgement.

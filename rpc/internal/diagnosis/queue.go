@@ -22,7 +22,7 @@ func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
 
 // JudgeQueue returns a queue's health without its warnings.
 func (e *Examiner) JudgeQueue(q *task.Queue) *pb.QueueHealth {
-	if _, suspended := e.Suspended(); suspended {
+	if _, suspended := e.View.Suspended(); suspended {
 		return &pb.QueueHealth{Verdict: verdictPaused, Reason: "The cluster is suspended.", Code: "cluster_suspended"}
 	}
 	if q.Mode == task.QueuePaused {
@@ -32,7 +32,7 @@ func (e *Examiner) JudgeQueue(q *task.Queue) *pb.QueueHealth {
 	if h.GetVerdict() == verdictNoWorker || h.GetCode() == workersPaused { // these say more about the cause
 		return h
 	}
-	if u := e.UnreachedTasks(q.Name, e.now); u.ID != 0 && e.now-u.Since >= task.UnreachedGrace {
+	if u := e.View.UnreachedTasks(q.Name, e.now); u.ID != 0 && e.now-u.Since >= task.UnreachedGrace {
 		cause := "A task cannot reach its handler"
 		if e.reads(q.Name) {
 			cause += ", because " + e.liveTask(u.ID).Unreached.Reason
@@ -54,7 +54,7 @@ func (e *Examiner) pendingHealth(q *task.Queue) *pb.QueueHealth {
 	if q.OpenBreakers > 0 {
 		return e.breakerHealth(q)
 	}
-	id, since := e.OldestPending(q.Name)
+	id, since := e.View.OldestPending(q.Name)
 	return e.waitHealth(q, id, since, since)
 }
 

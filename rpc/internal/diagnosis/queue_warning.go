@@ -41,13 +41,13 @@ func (s *Symptoms) Warns() bool {
 
 // Symptoms examines a queue for the conditions of its warnings.
 func (e *Examiner) Symptoms(q *task.Queue) Symptoms {
-	streak, known := e.FailureStreak(q.Name)
+	streak, known := e.View.FailureStreak(q.Name)
 	s := Symptoms{KnowsFailures: known}
 	if e.isStopped(q) {
 		return s
 	}
 	// Like a pause, a hold on the last task prevents the success that would end the streak.
-	if _, held := e.HoldOn(streak.Last); !held && streak.Failures >= minFailures {
+	if _, held := e.View.HoldOn(streak.Last); !held && streak.Failures >= minFailures {
 		s.Failing = e.failing(q, streak)
 		s.FailingTasks = streak.Tasks
 	}
@@ -86,7 +86,7 @@ func (e *Examiner) lastFailure(q *task.Queue, id task.ID) string {
 
 // hung describes the running tasks of a queue, if all of them have been quiet for usualWait.
 func (e *Examiner) hung(q *task.Queue) Symptom {
-	quiet := e.QuietTasks(q.Name, e.now-usualWait)
+	quiet := e.View.QuietTasks(q.Name, e.now-usualWait)
 	s := Symptom{Since: quiet.Since, Task: quiet.ID}
 	if s.Task != 0 && e.now-s.Since >= hungAfter {
 		s.Warning = fmt.Sprintf("Tasks are due, but no running task has a timeout, and none has shown progress for %s (such as task %s). "+
@@ -98,8 +98,8 @@ func (e *Examiner) hung(q *task.Queue) Symptom {
 
 // isStopped reports whether an operator keeps all tasks of a queue from starting.
 func (e *Examiner) isStopped(q *task.Queue) bool {
-	_, suspended := e.Suspended()
-	_, held := e.HoldOf(q.Name, task.HoldTarget{Scope: task.HoldQueue})
+	_, suspended := e.View.Suspended()
+	_, held := e.View.HoldOf(q.Name, task.HoldTarget{Scope: task.HoldQueue})
 	return suspended || held || q.Mode == task.QueuePaused
 }
 

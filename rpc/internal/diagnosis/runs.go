@@ -67,7 +67,7 @@ type runReader struct {
 // past merges a schedule's ledger, which has the ticks, with its recorded and open runs, which may be older than the ledger.
 func (e *Examiner) past(s *task.Schedule) *pastRuns {
 	p, r := &pastRuns{}, runReader{Examiner: e, of: s}
-	r.recorded, p.success = e.ScheduleRuns(s.Name)
+	r.recorded, p.success = e.View.ScheduleRuns(s.Name)
 	p.periods = r.olderRuns(r.ledgerPeriods())
 	if len(s.Live) > 0 {
 		p.oldest = r.run(task.Run{ID: s.Live[0]})
@@ -108,7 +108,7 @@ func (e *Examiner) FailedRuns(s *task.Schedule) (failed []*pb.FailedRun) {
 	}
 	slices.SortFunc(runs, func(a, b task.Run) int { return cmp.Compare(a.ID, b.ID) })
 	for _, run := range runs {
-		if dead := e.RunTasks(run.ID, run.Group).Dead; dead != 0 {
+		if dead := e.View.RunTasks(run.ID, run.Group).Dead; dead != 0 {
 			out := &pb.FailedRun{NominalAt: message.Timestamp(run.Nominal), TaskId: dead.String()}
 			*message.IDField(run.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = run.ID.String()
 			failed = append(failed, out)
@@ -121,7 +121,7 @@ func (e *Examiner) FailedRuns(s *task.Schedule) (failed []*pb.FailedRun) {
 func (r *runReader) ledgerPeriods() []period {
 	periods := make([]period, 0, min(task.KeptRuns, r.of.LedgerNext))
 	for before := uint64(0); ; {
-		entries, _ := r.ScheduleLedger(r.of.Name, before, ledgerPage)
+		entries, _ := r.View.ScheduleLedger(r.of.Name, before, ledgerPage)
 		for _, e := range entries {
 			before = e.Sequence
 			fired, n := e.Outcome == task.TickFired, len(periods)
@@ -178,7 +178,7 @@ func (r *runReader) run(run task.Run) period {
 		if r.of.LiveGroups != nil {
 			run.Group = r.of.LiveGroups[i]
 		}
-		tasks := r.RunTasks(run.ID, run.Group)
+		tasks := r.View.RunTasks(run.ID, run.Group)
 		run.Nominal, run.Created = cmp.Or(run.Nominal, tasks.Nominal), cmp.Or(tasks.Created, run.Nominal, r.now)
 		return period{Run: run, open: true, tasks: tasks}
 	}
@@ -192,22 +192,22 @@ func (r *runReader) run(run task.Run) period {
 func (r *runReader) unrecorded(run task.Run) task.Run {
 	switch run.Group {
 	case task.WorkflowGroup:
-		if w, ok := r.Workflow(run.ID); ok {
+		if w, ok := r.View.Workflow(run.ID); ok {
 			run.Created = w.CreatedAt
 			run.Ended = w.EndedAt
 			run.State = groupEnd(w.Counts, w.Cancelled || w.Counts.Completed == 0)
 		}
 	case task.BatchGroup:
-		if b, ok := r.Batch(run.ID); ok {
+		if b, ok := r.View.Batch(run.ID); ok {
 			run.Created = b.CreatedAt
 			run.Ended = b.EndedAt
 			run.State = groupEnd(b.Counts, b.Cancelled || b.Counts.Cancelled > 0)
 		}
 	default:
-		if r.trimmed && r.LiveState(run.ID) == task.None {
+		if r.trimmed && r.View.LiveState(run.ID) == task.None {
 			break
 		}
-		t, err := r.PeekTask(run.ID)
+		t, err := r.View.PeekTask(run.ID)
 		r.trimmed = r.trimmed || t.ID == 0
 		if err != nil || t.ID == 0 { // an unreadable outcome is reported as unknown
 			break

@@ -76,7 +76,7 @@ type ScheduleReport struct {
 
 // Schedule determines a schedule's health.
 func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits, notes: e.ScheduleNotes(s.Name)}
+	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits, notes: e.View.ScheduleNotes(s.Name)}
 	out := &pb.ScheduleHealth{UsualSeconds: message.Seconds(x.usual), RecentRuns: make([]*pb.ScheduleRun, len(x.periods))}
 	for i := range x.periods {
 		p := &x.periods[i]
@@ -264,7 +264,7 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
 	f.early, f.began = !due, began
 	if x.of.Policy.Deadline == 0 {
-		if !x.RetriesAcknowledged(x.of.Name, run.ID) {
+		if !x.View.RetriesAcknowledged(x.of.Name, run.ID) {
 			f.began = max(began, retryDue)
 		}
 		if stuck {
@@ -351,7 +351,7 @@ func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 
 // failure explains a run that ended as a dead letter.
 func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string) *finding {
-	id, tasks := run.ID, x.RunTasks(run.ID, run.Group)
+	id, tasks := run.ID, x.View.RunTasks(run.ID, run.Group)
 	if run.Group != task.NoGroup {
 		id = tasks.Dead
 	}

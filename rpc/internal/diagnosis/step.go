@@ -13,12 +13,12 @@ import (
 )
 
 // suspended describes the journal entries that a suspended task waits for.
-func (v explainer) suspended(t *task.Task) *pb.Reason {
+func (e explainer) suspended(t *task.Task) *pb.Reason {
 	const limit = 5
-	entries, total, first := v.Awaited(t.ID, limit)
+	entries, total, first := e.View.Awaited(t.ID, limit)
 	var texts []string
 	for i := range entries {
-		texts = append(texts, v.awaited(&entries[i]))
+		texts = append(texts, e.awaited(&entries[i]))
 	}
 	if total > limit {
 		texts = append(texts, fmt.Sprintf("and %d more", total-limit))
@@ -32,7 +32,7 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 	}
 	text += strings.Join(texts, ", ")
 	if t.Reason == task.ReasonWaitingForSignal { // the sender may have misspelled the name
-		for _, name := range v.UnexpectedSignals(t.ID, limit) {
+		for _, name := range e.View.UnexpectedSignals(t.ID, limit) {
 			text += fmt.Sprintf("; it has received signal %q, which it is not waiting for", name)
 		}
 	}
@@ -42,21 +42,21 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 // withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if
 // the task only sleeps. If that sleep is the step's backoff, the two are one reason, which keeps
 // the code of the state.
-func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
-	e, ok := t.FailingStep()
+func (e explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
+	failure, ok := t.FailingStep()
 	if !ok {
 		return reasons
 	}
-	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", e.Step, times(int(e.StepAttempt)), clock(e.At))
+	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", failure.Step, times(int(failure.StepAttempt)), clock(failure.At))
 	var lastError string
-	if e.Message != "" {
-		lastError = "; the last error was: " + filter.ErrorSummary(e.Message)
+	if failure.Message != "" {
+		lastError = "; the last error was: " + filter.ErrorSummary(failure.Message)
 	}
 	failing := &pb.Reason{Code: "step_failing", Message: text + lastError}
 	if t.Reason != task.ReasonSleeping {
 		return append(reasons, failing)
 	}
-	if awaited, total, _ := v.Awaited(t.ID, 1); total != 1 || !awaited[0].BackoffOf(e.Step) {
+	if awaited, total, _ := e.View.Awaited(t.ID, 1); total != 1 || !awaited[0].BackoffOf(failure.Step) {
 		return append([]*pb.Reason{failing}, reasons...)
 	}
 	next := "its next attempt is at " + clock(t.RunAt)
@@ -70,39 +70,39 @@ func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Rea
 // finalStepFailure continues the explanation of a dead letter with the last step that failed for
 // good after retries. The journal does not count a step's last attempt, so the count comes from the
 // errors of steps that directly precede the task's last error.
-func (v explainer) finalStepFailure(t *task.Task) string {
+func (e explainer) finalStepFailure(t *task.Task) string {
 	for i := len(t.Errors) - 2; i >= 0 && t.Errors[i].Step != ""; i-- {
-		e := &t.Errors[i]
-		if entry, _ := v.NamedEntry(t.ID, task.EntryStep, e.Step); entry.State == task.EntryFailed && entry.Attempt == 0 {
-			return fmt.Sprintf("; step %q failed %s", e.Step, times(int(e.StepAttempt)+1))
+		failure := &t.Errors[i]
+		if entry, _ := e.View.NamedEntry(t.ID, task.EntryStep, failure.Step); entry.State == task.EntryFailed && entry.Attempt == 0 {
+			return fmt.Sprintf("; step %q failed %s", failure.Step, times(int(failure.StepAttempt)+1))
 		}
 	}
 	return ""
 }
 
-func (v explainer) awaited(e *task.JournalEntry) string {
+func (e explainer) awaited(entry *task.JournalEntry) string {
 	switch {
-	case e.Kind == task.EntryChild && e.Deadline != 0:
-		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)", e.Name, e.Child, clock(e.Deadline))
-	case e.Kind == task.EntryChild:
-		return fmt.Sprintf("child %q (task %s, which is %s)", e.Name, e.Child, v.LiveState(e.Child))
-	case e.Kind == task.EntrySleep:
-		return fmt.Sprintf("sleep %q to end at %s", e.Name, clock(e.Deadline))
-	case e.Mailbox != "" && e.Deadline != 0:
-		return fmt.Sprintf("a message in mailbox %q until %s", e.Mailbox, clock(e.Deadline))
-	case e.Mailbox != "":
-		return fmt.Sprintf("a message in mailbox %q", e.Mailbox)
-	case e.Deadline != 0:
-		return fmt.Sprintf("signal %q until %s", e.Name, clock(e.Deadline))
+	case entry.Kind == task.EntryChild && entry.Deadline != 0:
+		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)", entry.Name, entry.Child, clock(entry.Deadline))
+	case entry.Kind == task.EntryChild:
+		return fmt.Sprintf("child %q (task %s, which is %s)", entry.Name, entry.Child, e.View.LiveState(entry.Child))
+	case entry.Kind == task.EntrySleep:
+		return fmt.Sprintf("sleep %q to end at %s", entry.Name, clock(entry.Deadline))
+	case entry.Mailbox != "" && entry.Deadline != 0:
+		return fmt.Sprintf("a message in mailbox %q until %s", entry.Mailbox, clock(entry.Deadline))
+	case entry.Mailbox != "":
+		return fmt.Sprintf("a message in mailbox %q", entry.Mailbox)
+	case entry.Deadline != 0:
+		return fmt.Sprintf("signal %q until %s", entry.Name, clock(entry.Deadline))
 	}
-	return fmt.Sprintf("signal %q", e.Name)
+	return fmt.Sprintf("signal %q", entry.Name)
 }
 
 // standingFailures continues the explanation of a failed task with the failures that a retry
 // replays, and the repairs, safest first.
-func (v explainer) standingFailures(t *task.Task) string {
+func (e explainer) standingFailures(t *task.Task) string {
 	const limit = 3
-	failures, total := v.StandingFailures(t.ID, limit)
+	failures, total := e.View.StandingFailures(t.ID, limit)
 	if total == 0 {
 		return ""
 	}
@@ -114,7 +114,7 @@ func (v explainer) standingFailures(t *task.Task) string {
 		fmt.Fprintf(&text, "; 'rowlock task steps %s' shows %s", t.ID, CountOf(total-limit, "earlier failure"))
 	}
 	flag := "--only-step"
-	if v.FeatureLevel() < task.LevelStepRules {
+	if e.View.FeatureLevel() < task.LevelStepRules {
 		flag = "--from-step"
 	}
 	return fmt.Sprintf("%[1]s: use 'rowlock task retry %[2]s' to finish any work that is left, such as a compensation, or enqueue a new "+
@@ -124,25 +124,25 @@ func (v explainer) standingFailures(t *task.Task) string {
 
 // stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such
 // as one whose value could not be stored.
-func (v explainer) stepRepair(t *task.Task) string {
-	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {
-		if e.Reopened && e.Run {
+func (e explainer) stepRepair(t *task.Task) string {
+	for _, entry := range e.View.RetryProspects(t.ID, t.FinishedAt) {
+		if entry.Reopened && entry.Run {
 			return fmt.Sprintf("; a retry runs step %[2]q again, and 'rowlock task complete-step %[1]s %[2]q --result VALUE' "+
-				"continues without running it", t.ID, e.Name)
+				"continues without running it", t.ID, entry.Name)
 		}
 	}
 	return ""
 }
 
 // childRepair continues the explanation of a dead letter with what a retry does about a child.
-func (v explainer) childRepair(t *task.Task) (text string) {
-	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {
+func (e explainer) childRepair(t *task.Task) (text string) {
+	for _, entry := range e.View.RetryProspects(t.ID, t.FinishedAt) {
 		switch {
-		case e.Kind != task.EntryChild:
-		case e.State == task.EntryDone:
-			text = fmt.Sprintf("; child %q has completed since, and 'rowlock task retry %s' continues with its result", e.Name, t.ID)
-		case v.LiveState(e.Child) == task.DeadLetter:
-			return fmt.Sprintf("; 'rowlock task retry %s' also retries child %q (task %s)", t.ID, e.Name, e.Child)
+		case entry.Kind != task.EntryChild:
+		case entry.State == task.EntryDone:
+			text = fmt.Sprintf("; child %q has completed since, and 'rowlock task retry %s' continues with its result", entry.Name, t.ID)
+		case e.View.LiveState(entry.Child) == task.DeadLetter:
+			return fmt.Sprintf("; 'rowlock task retry %s' also retries child %q (task %s)", t.ID, entry.Name, entry.Child)
 		}
 	}
 	return text
@@ -150,10 +150,10 @@ func (v explainer) childRepair(t *task.Task) (text string) {
 
 // retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints
 // them when it retries a task.
-func (v explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
+func (e explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
 	dead := t.State == task.DeadLetter
-	if dead && t.Reason == task.ReasonFailed && len(v.RetryProspects(t.ID, t.FinishedAt)) == 0 {
-		if f, _ := v.StandingFailures(t.ID, 1); len(f) > 0 && f[0].Next.Kind != task.NoEntry {
+	if dead && t.Reason == task.ReasonFailed && len(e.View.RetryProspects(t.ID, t.FinishedAt)) == 0 {
+		if f, _ := e.View.StandingFailures(t.ID, 1); len(f) > 0 && f[0].Next.Kind != task.NoEntry {
 			out = append(out, &pb.Reason{Code: "failure_stands", Message: fmt.Sprintf(
 				"is likely to fail again after a plain retry, which does not repeat %q", f[0].Name)})
 		}
@@ -161,8 +161,8 @@ func (v explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
 	if t.UniqueKey == "" || !dead && t.Reason != task.ReasonWaitingForSignal {
 		return out
 	}
-	holder := v.KeyHolder(cmp.Or(t.OriginQueue, t.Queue), t.UniqueKey)
-	if state := v.LiveState(holder); holder == t.ID || state == task.None || state == task.DeadLetter {
+	holder := e.View.KeyHolder(cmp.Or(t.OriginQueue, t.Queue), t.UniqueKey)
+	if state := e.View.LiveState(holder); holder == t.ID || state == task.None || state == task.DeadLetter {
 		return out
 	}
 	text := fmt.Sprintf("has lost its unique key %q to task %s, which gets all new messages for that key", t.UniqueKey, holder)

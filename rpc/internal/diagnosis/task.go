@@ -33,7 +33,10 @@ const workersLimited = "workers_limited"
 
 // explainer determines why a task is not running.
 type explainer struct {
-	*raftfsm.View
+	// View is not embedded, because the compiler would generate a wrapper for each method of the
+	// view and its machine, in every type that embeds an explainer. That triples the compile time.
+	View *raftfsm.View
+
 	keeper *session.Keeper         // knows the workers' heartbeats and pauses, but only on the leader
 	reads  func(queue string) bool // whether reasons may quote the errors of a queue's tasks
 }
@@ -46,10 +49,10 @@ func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task, reads func(queu
 
 // explain returns at least one reason, most important first. Each message completes a sentence that
 // starts with "Task X".
-func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := v.withBreaker(t, v.withFailingStep(t, v.explainState(t)))
-	reasons = slices.Concat(reasons, lostLeases(t), stepNotes(t), v.retryWarnings(t), comingGiveUp(t))
-	why, suspended := v.Suspended()
+func (e explainer) explain(t *task.Task) []*pb.Reason {
+	reasons := e.withBreaker(t, e.withFailingStep(t, e.explainState(t)))
+	reasons = slices.Concat(reasons, lostLeases(t), stepNotes(t), e.retryWarnings(t), comingGiveUp(t))
+	why, suspended := e.View.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons
 	}
@@ -62,35 +65,35 @@ func (v explainer) explain(t *task.Task) []*pb.Reason {
 	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text + ": run 'rowlock cluster resume' to continue"}}, reasons...)
 }
 
-func (v explainer) explainState(t *task.Task) []*pb.Reason {
+func (e explainer) explainState(t *task.Task) []*pb.Reason {
 	if t.Reason.Suspended() {
-		return []*pb.Reason{v.suspended(t)}
+		return []*pb.Reason{e.suspended(t)}
 	}
 	switch t.State {
 	case task.Scheduled:
 		r := explainScheduled(t)
 		if t.Failures > 0 {
-			r.Message += v.standingFailures(t)
+			r.Message += e.standingFailures(t)
 		}
-		if paused := v.pausedWorkers(t); paused != nil {
-			return append([]*pb.Reason{r, paused}, v.holdReasons(t)...)
+		if paused := e.pausedWorkers(t); paused != nil {
+			return append([]*pb.Reason{r, paused}, e.holdReasons(t)...)
 		}
-		return append([]*pb.Reason{r}, v.holdReasons(t)...)
+		return append([]*pb.Reason{r}, e.holdReasons(t)...)
 	case task.Blocked:
 		if f := t.Failure; f != nil && f.WaitingForQueue != "" {
 			return []*pb.Reason{{Code: "blocked", Message: fmt.Sprintf(
 				"reports the failure of task %s, and waits for room in queue %s, which is full, is draining or cannot be created",
 				f.ID, f.WaitingForQueue)}}
 		}
-		return append([]*pb.Reason{{Code: "blocked", Message: v.parents(t)}}, v.holdReasons(t)...)
+		return append([]*pb.Reason{{Code: "blocked", Message: e.parents(t)}}, e.holdReasons(t)...)
 	case task.Running:
-		return []*pb.Reason{v.running(t)}
+		return []*pb.Reason{e.running(t)}
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: v.explainDead(t) + v.stepRepair(t) + v.childRepair(t) + v.standingFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: e.explainDead(t) + e.stepRepair(t) + e.childRepair(t) + e.standingFailures(t)}}
 	default:
-		return v.pending(t)
+		return e.pending(t)
 	}
 }
 
@@ -136,14 +139,14 @@ func nextRetry(t *task.Task) string {
 }
 
 // parents describes the tasks that a blocked task waits for, and their states.
-func (v explainer) parents(t *task.Task) string {
+func (e explainer) parents(t *task.Task) string {
 	const limit = 5
 	if len(t.DependsOn) == 0 {
 		return "is waiting for other tasks"
 	}
 	var texts []string
 	for _, id := range t.DependsOn[:min(len(t.DependsOn), limit)] {
-		texts = append(texts, v.parent(t, id))
+		texts = append(texts, e.parent(t, id))
 	}
 	if n := len(t.DependsOn) - limit; n > 0 {
 		texts = append(texts, fmt.Sprintf("and for %s more", CountOf(n, "task")))
@@ -151,16 +154,16 @@ func (v explainer) parents(t *task.Task) string {
 	return "is waiting for " + strings.Join(texts, ", ")
 }
 
-func (v explainer) parent(t *task.Task, id task.ID) string {
+func (e explainer) parent(t *task.Task, id task.ID) string {
 	ends := map[task.EdgeWhen]string{task.OnSuccess: "complete", task.OnFailure: "fail", task.OnAny: "end"}
 	when := task.OnSuccess
-	for _, e := range t.Parents {
-		if e.Parent == id {
-			when = e.When
+	for _, edge := range t.Parents {
+		if edge.Parent == id {
+			when = edge.When
 		}
 	}
 	name, state := id.String(), "deleted"
-	if parent, ok, err := v.Task(id); err == nil && ok {
+	if parent, ok, err := e.View.Task(id); err == nil && ok {
 		state = parent.State.String()
 		if parent.Ref != "" {
 			name += fmt.Sprintf(" %q", parent.Ref)
@@ -169,17 +172,17 @@ func (v explainer) parent(t *task.Task, id task.ID) string {
 	return fmt.Sprintf("task %s to %s (it is %s)", name, ends[when], state)
 }
 
-func (v explainer) running(t *task.Task) *pb.Reason {
+func (e explainer) running(t *task.Task) *pb.Reason {
 	r := &pb.Reason{Code: "running", Until: message.Timestamp(t.Deadline)}
 	r.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
 		t.Worker, clock(t.StartedAt), t.Attempt, t.LastAttempt())
-	if beat := v.keeper.LastBeat(t.Session); !beat.IsZero() {
+	if beat := e.keeper.LastBeat(t.Session); !beat.IsZero() {
 		r.Message += fmt.Sprintf("; the worker's last heartbeat was at %s", clock(beat.UnixMicro()))
 	}
 	if t.Progress.At != 0 {
 		r.Message += fmt.Sprintf("; it was at %d%% at %s", t.Progress.Percent, clock(t.Progress.At))
 	}
-	if v.IsStopping(t.ID) {
+	if e.View.IsStopping(t.ID) {
 		r.Message += fmt.Sprintf("; a later tick of schedule %s has asked it to stop under the overlap policy", t.Schedule)
 	}
 	return r
@@ -210,15 +213,15 @@ func explainFinished(t *task.Task) *pb.Reason {
 
 // failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that
 // is unknown.
-func (v explainer) failedParent(t *task.Task) string {
+func (e explainer) failedParent(t *task.Task) string {
 	if t.Reason != task.ReasonDependency {
 		return ""
 	}
 	whens := map[task.ID]task.EdgeWhen{}
-	for _, e := range t.Parents {
-		whens[e.Parent] = e.When
+	for _, edge := range t.Parents {
+		whens[edge.Parent] = edge.When
 	}
-	for _, p := range v.Parents(t.ID) {
+	for _, p := range e.View.Parents(t.ID) {
 		if whens[p.ID] != task.OnSuccess || p.State == task.Completed {
 			continue
 		}
@@ -234,7 +237,7 @@ func (v explainer) failedParent(t *task.Task) string {
 	return ""
 }
 
-func (v explainer) explainDead(t *task.Task) string {
+func (e explainer) explainDead(t *task.Task) string {
 	why := "ended without success"
 	switch t.Reason {
 	case task.ReasonFailed:
@@ -250,7 +253,7 @@ func (v explainer) explainDead(t *task.Task) string {
 		}
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
-		if parent := v.failedParent(t); parent != "" {
+		if parent := e.failedParent(t); parent != "" {
 			why = parent
 		}
 	}
@@ -261,7 +264,7 @@ func (v explainer) explainDead(t *task.Task) string {
 	if t.OriginQueue != "" {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
 	}
-	text += v.finalStepFailure(t)
+	text += e.finalStepFailure(t)
 	if n := len(t.Errors); n > 0 {
 		text += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 	}
@@ -279,16 +282,16 @@ func times(n int) string {
 
 // pending explains why a pending task has not been leased: its queue's state or limits, its
 // workers, or the tasks ahead of it.
-func (v explainer) pending(t *task.Task) []*pb.Reason {
-	held := v.limitReasons(t)
-	fitting, none := fittingWorkers(v.Sessions(), t)
+func (e explainer) pending(t *task.Task) []*pb.Reason {
+	held := e.limitReasons(t)
+	fitting, none := fittingWorkers(e.View.Sessions(), t)
 	if none != nil {
 		return append(held, none)
 	}
-	if paused := v.pausedWorkers(t); paused != nil {
+	if paused := e.pausedWorkers(t); paused != nil {
 		return append(held, paused)
 	}
-	apart, others := v.isolation(t)
+	apart, others := e.isolation(t)
 	if apart != nil {
 		held = append(held, apart)
 	}
@@ -299,11 +302,11 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 	if len(held) > 0 && held[0].GetCode() == heldCode { // it takes no turns, so an estimate of its start would be wrong
 		return held
 	}
-	place, ok := v.Position(t.ID, maxPosition)
+	place, ok := e.View.Position(t.ID, maxPosition)
 	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
 	out := held
 	if turn {
-		out = append(out, v.turn(t, place, held))
+		out = append(out, e.turn(t, place, held))
 	}
 	if len(held) > 0 {
 		return out
@@ -317,13 +320,13 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 
 // limitReasons returns the reasons that do not depend on the available workers, such as a paused
 // queue or a rate limit.
-func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
-	h := v.Hold(t.ID)
-	q, _ := v.Queue(t.Queue)
+func (e explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
+	h := e.View.Hold(t.ID)
+	q, _ := e.View.Queue(t.Queue)
 	add := func(code string, until task.Time, format string, args ...any) {
 		out = append(out, &pb.Reason{Code: code, Message: fmt.Sprintf(format, args...), Until: message.Timestamp(until)})
 	}
-	out = v.holdReasons(t)
+	out = e.holdReasons(t)
 	if h.Paused {
 		add("queue_paused", 0, "is waiting because queue %s is paused", t.Queue)
 	}
@@ -333,7 +336,7 @@ func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	}
 	if h.RateUntil > 0 {
 		add("queue_rate", h.RateUntil, "is waiting because queue %s starts no more than %s (rate); %s",
-			t.Queue, rateText(q.Settings.Rate), v.nextStart(q.Settings.Rate, h.RateUntil))
+			t.Queue, rateText(q.Settings.Rate), e.nextStart(q.Settings.Rate, h.RateUntil))
 	}
 	if h.KeyRunning > 0 {
 		add("key_limit", 0, "is waiting because no more than %s with the fair key %q may run at a time (key_max_running)",
@@ -342,10 +345,10 @@ func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	if h.KeyRateUntil > 0 {
 		add("key_rate", h.KeyRateUntil,
 			"is waiting because no more than %s with the fair key %q may start (key_rate); %s",
-			rateText(h.KeyLimits.Rate), t.FairKey, v.nextStart(h.KeyLimits.Rate, h.KeyRateUntil))
+			rateText(h.KeyLimits.Rate), t.FairKey, e.nextStart(h.KeyLimits.Rate, h.KeyRateUntil))
 	}
 	if h.Singleton != 0 {
-		v.singleton(t, h.Singleton, add)
+		e.singleton(t, h.Singleton, add)
 	}
 	if h.Earlier != 0 {
 		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and is ahead of it",
@@ -359,8 +362,8 @@ func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 }
 
 // singleton adds a reason that describes the task that holds t's singleton key.
-func (v explainer) singleton(t *task.Task, holder task.ID, add func(code string, until task.Time, format string, args ...any)) {
-	h, _, err := v.Task(holder)
+func (e explainer) singleton(t *task.Task, holder task.ID, add func(code string, until task.Time, format string, args ...any)) {
+	h, _, err := e.View.Task(holder)
 	switch {
 	case err == nil && h.State == task.Scheduled:
 		add("singleton", h.RunAt,
@@ -376,9 +379,9 @@ func (v explainer) singleton(t *task.Task, holder task.ID, add func(code string,
 
 // nextStart says when a rate allows the next start. Only a cost makes the wait exceed the time for
 // one task.
-func (v explainer) nextStart(rate task.Rate, at task.Time) string {
+func (e explainer) nextStart(rate task.Rate, at task.Time) string {
 	text := "the next may start at " + clock(at)
-	if at-v.Now() > rate.Per/task.Duration(max(rate.Tasks, 1)) {
+	if at-e.View.Now() > rate.Per/task.Duration(max(rate.Tasks, 1)) {
 		text += ", since an earlier task counted as several (cost)"
 	}
 	return text
@@ -460,17 +463,17 @@ func canLease(s *task.Session, t *task.Task) bool {
 }
 
 // pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.
-func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
-	if !v.keeper.AnyPaused() {
+func (e explainer) pausedWorkers(t *task.Task) *pb.Reason {
+	if !e.keeper.AnyPaused() {
 		return nil
 	}
 	var text string
 	count, code := 0, workersPaused
-	for _, s := range v.Sessions() {
+	for _, s := range e.View.Sessions() {
 		if !canLease(&s, t) {
 			continue
 		}
-		pause := v.keeper.Pause(s.ID)
+		pause := e.keeper.Pause(s.ID)
 		if pause.Reason == "" {
 			return nil
 		}
@@ -490,17 +493,17 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 
 // turn describes the tasks ahead of t, and estimates when t will start, unless one of the limits
 // lasts beyond that estimate.
-func (v explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
+func (e explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s", CountOf(ahead, "task"), t.Queue)
-	q, _ := v.Queue(t.Queue)
+	q, _ := e.View.Queue(t.Queue)
 	predictable := true
 	switch {
 	case place.Keys > 1 && q.Settings.SharesTime():
 		predictable = false // the start depends on how long the other keys' tasks take
 		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys share the workers' time in queue %s",
 			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
-		text += fmt.Sprintf("; its key has %d running", v.FairKey(t.Queue, t.FairKey).Running)
+		text += fmt.Sprintf("; its key has %d running", e.View.FairKey(t.Queue, t.FairKey).Running)
 	case place.Keys > 1: // assume that each key is served once per round
 		ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
 		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
@@ -513,11 +516,11 @@ func (v explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb
 		text += "; new children and woken tasks go before the backlog (begun_first)"
 	}
 	r := &pb.Reason{Code: waitsForTurn, Position: ahead}
-	d := v.Pace(t.Queue).For(ahead)
-	outlasts := func(limit *pb.Reason) bool { return limit.GetUntil().AsTime().UnixMicro() > v.Now()+d }
+	d := e.View.Pace(t.Queue).For(ahead)
+	outlasts := func(limit *pb.Reason) bool { return limit.GetUntil().AsTime().UnixMicro() > e.View.Now()+d }
 	if predictable && d > 0 && ahead > 0 && !slices.ContainsFunc(limits, outlasts) {
-		r.Until = message.Timestamp(v.Now() + d)
-		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(v.Now()+d))
+		r.Until = message.Timestamp(e.View.Now() + d)
+		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(e.View.Now()+d))
 	}
 	if t.ExpiresAt != 0 {
 		text += fmt.Sprintf("; it expires unless it starts by %s", clock(t.ExpiresAt))

@@ -23,7 +23,7 @@ func (x *scheduleExam) judgeUnfired() *finding {
 		return nil
 	}
 	cause := "The leader is behind"
-	if _, suspended := x.Suspended(); suspended {
+	if _, suspended := x.View.Suspended(); suspended {
 		cause = "The cluster is suspended"
 	} else if due < x.of.Due {
 		cause = "A quota has delayed the ticks"

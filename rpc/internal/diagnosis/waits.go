@@ -31,9 +31,9 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 			return &obstacle{verdictNoWorker, id, causeOf(why)}
 		}
 	}
-	_, suspended := e.Suspended()
+	_, suspended := e.View.Suspended()
 	for _, id := range run.Pending {
-		if suspended || e.Hold(id).Paused || e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused {
+		if suspended || e.View.Hold(id).Paused || e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused {
 			return &obstacle{verdictOverdue, id, e.cause(id)}
 		}
 	}

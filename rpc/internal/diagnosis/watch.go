@@ -66,7 +66,7 @@ func (r *ScheduleReport) needsAttention() bool {
 // fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the
 // error, so it needs no permission.
 func (e *Examiner) fingerprint(id task.ID) string {
-	t, _ := e.Machine.Task(id)
+	t, _ := e.View.Machine.Task(id)
 	if filter.LastError(&t) == "" {
 		return ""
 	}
