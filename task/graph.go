@@ -5,6 +5,17 @@ import (
 	"strings"
 )
 
+// This file has the commands that create and cancel a workflow (workflow.go). A graph is the list
+// of new tasks that becomes a workflow, and each of those tasks is a member.
+//
+// A graph is created completely or not at all, and the machine cannot undo the creation of a task.
+// The work therefore has two passes. checkGraph predicts whether acceptFor (enqueue.go) would
+// refuse any member, and acceptGraph then creates them all. A schedule whose template is a group of
+// tasks uses the same check (schedule_group.go).
+//
+// The two passes must agree: acceptGraph panics if a member is refused. A new reason to refuse a
+// task in acceptFor therefore needs a counterpart in checkMember.
+
 // EnqueueGraph creates a workflow: either all of its tasks or none. Member edges may refer only to
 // earlier tasks, which rules out cycles.
 //
@@ -32,7 +43,10 @@ func (c *EnqueueGraph) encode(b []byte) []byte {
 
 func (c *EnqueueGraph) decode(r *reader) {
 	c.Name = r.string()
-	c.Tasks = make([]NewTask, r.uintMax(uint64(len(r.b)/minNewTask)))
+
+	// A corrupt count must not allocate more tasks than the remaining bytes can hold.
+	count := r.uintMax(uint64(len(r.b) / minNewTask))
+	c.Tasks = make([]NewTask, count)
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
@@ -41,13 +55,15 @@ func (c *EnqueueGraph) decode(r *reader) {
 func (c *CancelWorkflow) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelWorkflow) decode(r *reader)       { c.ID = ID(r.uint()) }
 
+// EnqueueGraph implements Command.
+
 func (*EnqueueGraph) opcode() opcode      { return opEnqueueGraph }
 func (c *EnqueueGraph) level() uint32     { return max(LevelFeatures, levelOf(c.Tasks)) }
 func (c *EnqueueGraph) creates() creation { return creation{tasks: len(c.Tasks)} }
 
-func (c *EnqueueGraph) needs(w *needWalk) {
+func (c *EnqueueGraph) needs(walk *needWalk) {
 	for i := range c.Tasks {
-		w.yield(w.newTask(&c.Tasks[i]))
+		walk.yield(walk.newTask(&c.Tasks[i]))
 	}
 }
 
@@ -59,162 +75,237 @@ func (c *EnqueueGraph) apply(m *Machine) Result {
 	if m.workflowsFull() {
 		return Result{Code: TooManyWorkflows}
 	}
-	g := newGraphCheck()
-	if res := m.checkGraph(&g, c.Tasks); res.Code != OK {
-		return res
+
+	check := newGraphCheck()
+	if refusal := m.checkGraph(&check, c.Tasks); refusal.Code != OK {
+		return refusal
 	}
 	return m.acceptGraph(c.Name, c.Tasks, tickRef{})
 }
 
-// checkGraph returns a refusal unless all tasks can be accepted together.
-func (m *Machine) checkGraph(g *graphCheck, tasks []NewTask) Result {
-	for i := range tasks {
-		if it := m.checkMember(g, tasks, i); it.Code == ResolveAgain {
-			return Result{Code: ResolveAgain}
-		} else if it.Code != OK {
-			it.Other = uint64(i + 1)
-			return Result{Code: it.Code, Items: []Item{it}}
-		}
-	}
-	for _, v := range g.victims { // no task may depend on a task that the graph replaces
-		if slices.Contains(g.parents, v.ID) {
-			return Result{Code: DependencyFailed, Items: []Item{v}}
-		}
-	}
-	return Result{}
-}
-
-// graphCheck accumulates the requirements of a graph's tasks during validation.
+// graphCheck accumulates what the members that have been checked would change. Each member is
+// checked as if the earlier ones had been created.
 type graphCheck struct {
-	queues  map[string]struct{} // queues to create
-	planned newQueues
-	keys    map[queueNameKey]struct{}
-	parents []ID // parents outside the graph
+	queues  map[string]struct{}       // the queues to create
+	planned newQueues                 // their number under each quota
+	added   map[string]quotaUsage     // the additional usage of each queue
+	keys    map[queueNameKey]struct{} // the unique keys that members take
+	parents []ID                      // the tasks outside the graph that members wait for
+
+	// victims has the tasks that members replace through their unique keys. Each item is the refusal
+	// to return if that task turns out to be in parents.
 	victims []Item
-	added   map[string]quotaUsage // additional quota usage by queue
-	ending  *schedule             // schedule whose live tasks are treated as ended; may be nil
+
+	// ending is a schedule whose live tasks are treated as ended, or nil; see wouldAcceptGroup.
+	ending *schedule
 }
 
 func newGraphCheck() graphCheck {
-	return graphCheck{queues: map[string]struct{}{}, planned: newQueues{}, keys: map[queueNameKey]struct{}{}, added: map[string]quotaUsage{}}
+	return graphCheck{
+		queues:  map[string]struct{}{},
+		planned: newQueues{},
+		added:   map[string]quotaUsage{},
+		keys:    map[queueNameKey]struct{}{},
+	}
 }
 
 // quotaUsage is an amount of a queue's quota.
 type quotaUsage struct{ tasks, bytes uint64 }
 
+// queueNameKey identifies a unique key by the name of its queue. A uniqueKey cannot serve, because
+// it needs the queue's number, and the queue may not exist yet.
 type queueNameKey struct{ queue, key string }
 
-// checkMember predicts whether accept would refuse tasks[i] after the preceding tasks were created.
-func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
-	t := &tasks[i]
-	if len(t.Payload) > maxPayload {
-		return Item{Code: Invalid}
-	}
-	q := m.queueNames[t.Queue]
-	if q == nil {
-		if _, planned := g.queues[t.Queue]; !planned && !m.admitsQueue(t.Queue, g.planned) {
-			return Item{Code: QuotaExceeded}
+// checkGraph returns a refusal unless all tasks can be accepted together. It creates nothing, but
+// it may evict idle queues and sweep the holders of unique keys.
+func (m *Machine) checkGraph(check *graphCheck, tasks []NewTask) Result {
+	for i := range tasks {
+		item := m.checkMember(check, tasks, i)
+		if item.Code == ResolveAgain {
+			return Result{Code: ResolveAgain}
 		}
-		g.queues[t.Queue] = struct{}{}
-		spared := func(name string) bool {
-			return slices.ContainsFunc(tasks, func(t NewTask) bool { return t.Queue == name })
-		}
-		if !m.evictForQueues(len(g.queues), spared) {
-			return Item{Code: TooManyQueues}
-		}
-	} else if q.mode == QueueDraining {
-		return Item{Code: Draining}
-	}
-	if code := m.admitToBatch(t); code != OK {
-		return Item{Code: code}
-	}
-	if t.UniqueMode == UniqueDebounce { // a debounced task might update an existing task instead of creating a member
-		return Item{Code: Invalid}
-	}
-	if m.level < levelQuotaAfterReplace && !g.admits(q, t, nil) {
-		return Item{Code: QueueFull}
-	}
-	outside := *t
-	outside.Edges = nil
-	for _, e := range t.Edges {
-		if e.Member == 0 {
-			outside.Edges = append(outside.Edges, e)
-		} else if int(e.Member) > i || e.Parent != 0 {
-			return Item{Code: Invalid}
+		if item.Code != OK {
+			item.Other = uint64(i + 1)
+			return Result{Code: item.Code, Items: []Item{item}}
 		}
 	}
-	deps, code := m.resolveParents(&outside)
-	if code != OK {
-		return Item{Code: code}
+
+	// No member may depend on a task that the graph replaces. The two members can come in either
+	// order, so this is known only at the end.
+	for _, victim := range check.victims {
+		if slices.Contains(check.parents, victim.ID) {
+			return Result{Code: DependencyFailed, Items: []Item{victim}}
+		}
 	}
-	g.parents = append(g.parents, deps.waits...)
-	refusal, replaced := m.checkMemberKey(g, q, t, i)
-	if refusal.Code == OK && m.level >= levelQuotaAfterReplace && !g.admits(q, t, replaced) {
-		return Item{Code: QueueFull}
-	}
-	return refusal
+	return Result{}
 }
 
-// checkMemberKey checks that a task of a graph can take its unique key. It also returns the task
-// that would be replaced, or nil.
-func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (Item, *record) {
-	if t.UniqueKey == "" {
+// checkMember predicts whether acceptFor would refuse tasks[i] after the preceding tasks were
+// created. The order of the checks decides which refusal is reported, so it must not change.
+func (m *Machine) checkMember(check *graphCheck, tasks []NewTask, i int) Item {
+	task := &tasks[i]
+	if len(task.Payload) > maxPayload {
+		return Item{Code: Invalid}
+	}
+
+	queue := m.queueNames[task.Queue]
+	if queue == nil {
+		if code := m.planGraphQueue(check, task.Queue, tasks); code != OK {
+			return Item{Code: code}
+		}
+	} else if queue.mode == QueueDraining {
+		return Item{Code: Draining}
+	}
+	if code := m.admitToBatch(task); code != OK {
+		return Item{Code: code}
+	}
+
+	// A debounced task might update an existing task instead of creating a member.
+	if task.UniqueMode == UniqueDebounce {
+		return Item{Code: Invalid}
+	}
+
+	// Below levelQuotaAfterReplace, the quota ignores the room that a replaced task would free.
+	if m.level < levelQuotaAfterReplace && !check.admits(queue, task, nil /* replaced */) {
+		return Item{Code: QueueFull}
+	}
+	if code := m.checkMemberParents(check, task, i); code != OK {
+		return Item{Code: code}
+	}
+
+	refusal, replaced := m.checkMemberKey(check, queue, task, i)
+	if refusal.Code != OK {
+		return refusal
+	}
+	if m.level >= levelQuotaAfterReplace && !check.admits(queue, task, replaced) {
+		return Item{Code: QueueFull}
+	}
+	return Item{}
+}
+
+// planGraphQueue checks that a queue can be created along with the graph's other new queues, and
+// adds it to them. It evicts idle queues if that is needed to make room.
+func (m *Machine) planGraphQueue(check *graphCheck, name string, tasks []NewTask) Code {
+	_, planned := check.queues[name]
+	if !planned && !m.admitsQueue(name, check.planned) {
+		return QuotaExceeded
+	}
+	check.queues[name] = struct{}{}
+
+	// An existing queue of the graph is spared, because it would have to be created again.
+	usedByGraph := func(queue string) bool {
+		return slices.ContainsFunc(tasks, func(t NewTask) bool { return t.Queue == queue })
+	}
+	if !m.evictForQueues(len(check.queues), usedByGraph) {
+		return TooManyQueues
+	}
+	return OK
+}
+
+// checkMemberParents checks the dependencies of the member with index i, and adds the parents that
+// it would wait for to check.parents.
+func (m *Machine) checkMemberParents(check *graphCheck, task *NewTask, i int) Code {
+	// The other members do not exist yet, so only the edges that leave the graph can be resolved.
+	outside := *task
+	outside.Edges = nil
+	for _, edge := range task.Edges {
+		if edge.Member == 0 {
+			outside.Edges = append(outside.Edges, edge)
+			continue
+		}
+		isEarlier := int(edge.Member) <= i // Member counts from 1
+		if !isEarlier || edge.Parent != 0 {
+			return Invalid
+		}
+	}
+
+	parents, code := m.resolveParents(&outside)
+	if code != OK {
+		return code
+	}
+	check.parents = append(check.parents, parents.waits...)
+	return OK
+}
+
+// checkMemberKey checks that the member with index i can take its unique key. It also returns the
+// task that would be replaced, or nil. queue is nil if it does not exist yet.
+func (m *Machine) checkMemberKey(
+	check *graphCheck, queue *queue, task *NewTask, i int,
+) (refusal Item, replaced *record) {
+	if task.UniqueKey == "" {
 		return Item{}, nil
 	}
-	name := queueNameKey{t.Queue, t.UniqueKey}
-	if _, twice := g.keys[name]; twice {
+
+	// Two members cannot share a key, whatever their modes are.
+	name := queueNameKey{queue: task.Queue, key: task.UniqueKey}
+	if _, taken := check.keys[name]; taken {
 		return Item{Code: UniqueTaken}, nil
 	}
-	g.keys[name] = struct{}{}
-	if q == nil {
+	check.keys[name] = struct{}{}
+	if queue == nil {
 		return Item{}, nil
 	}
-	key := makeUniqueKey(q.number, t.UniqueKey)
-	m.sweepHolder(key, g.parents)
-	resp, victim, free := m.claim(key, t.UniqueMode)
-	if e := m.unique[key]; g.ending != nil && m.isLive(g.ending, e.holder) {
-		resp, victim, free = m.claimOf(e, true, t.UniqueMode)
+
+	key := makeUniqueKey(queue.number, task.UniqueKey)
+	m.sweepHolder(key, check.parents)
+	conflict, victim, free := m.claim(key, task.UniqueMode)
+	if entry := m.unique[key]; check.ending != nil && m.isLive(check.ending, entry.holder) {
+		conflict, victim, free = m.claimOf(entry, true /* ended */, task.UniqueMode)
 	}
+
+	// Every member must be a new task, so the holder is a conflict even under UniqueReturn.
 	if !free {
-		return Item{ID: resp.ID, Code: UniqueTaken}, nil
+		return Item{ID: conflict.ID, Code: UniqueTaken}, nil
 	}
 	if victim == 0 {
 		return Item{}, nil
 	}
-	r := m.tasks.at(victim)
-	g.victims = append(g.victims, Item{ID: r.id, Other: uint64(i + 1), Code: DependencyFailed})
-	return Item{}, r
+
+	replaced = m.tasks.at(victim)
+	check.victims = append(check.victims, Item{
+		ID:    replaced.id,
+		Other: uint64(i + 1),
+		Code:  DependencyFailed,
+	})
+	return Item{}, replaced
 }
 
-// admits counts t against the quota of q, and reports whether t fits once the graph's preceding
-// tasks are added and the task that t replaces is removed. q is nil if the queue does not exist
-// yet.
-func (g *graphCheck) admits(q *queue, t *NewTask, replaced *record) bool {
-	l := g.added[t.Queue]
-	if replaced != nil { // any underflow cancels out when the queue's usage is added
-		l.tasks--
-		l.bytes -= uint64(replaced.payloadLen)
+// admits counts a member against the quota of its queue. It reports whether the member fits once
+// the preceding members are added and the task that it replaces is removed. queue is nil if it does
+// not exist yet.
+func (g *graphCheck) admits(queue *queue, task *NewTask, replaced *record) bool {
+	before := g.added[task.Queue]
+	if replaced != nil {
+		// Any underflow cancels out when admitsMore adds the queue's usage.
+		before.tasks--
+		before.bytes -= uint64(replaced.payloadLen)
 	}
-	g.added[t.Queue] = quotaUsage{l.tasks + 1, l.bytes + uint64(len(t.Payload))}
-	return q == nil || q.admitsMore(l, len(t.Payload))
+
+	g.added[task.Queue] = quotaUsage{
+		tasks: before.tasks + 1,
+		bytes: before.bytes + uint64(len(task.Payload)),
+	}
+	return queue == nil || queue.admitsMore(before, len(task.Payload))
 }
 
+// acceptGraph creates the workflow and the tasks of a graph that checkGraph has passed. tick is the
+// zero value unless a schedule creates the graph.
 func (m *Machine) acceptGraph(name string, tasks []NewTask, tick tickRef) Result {
-	w := &workflow{id: m.nextID, name: strings.Clone(name), members: uint32(len(tasks)), created: m.now}
-	if m.level >= levelWorkflowQueues {
-		w.queues = distinctQueues(tasks)
+	workflow := &workflow{
+		id:      m.nextID, // also the ID of the first member
+		name:    strings.Clone(name),
+		members: uint32(len(tasks)),
+		created: m.now,
 	}
-	m.workflows.add(w)
+	if m.level >= levelWorkflowQueues {
+		workflow.queues = distinctQueues(tasks)
+	}
+	m.workflows.add(workflow)
+
 	items := make([]Item, len(tasks))
-	for i := range tasks {
-		t := tasks[i]
-		t.Edges = slices.Clone(t.Edges)
-		for j, e := range t.Edges {
-			if e.Member != 0 {
-				t.Edges[j] = Edge{Parent: w.id + ID(e.Member) - 1, When: e.When}
-			}
-		}
-		items[i] = m.acceptFor(&t, source{workflow: w, tick: tick})
+	for i, member := range tasks {
+		member.Edges = resolveMemberEdges(member.Edges, workflow.id)
+		items[i] = m.acceptFor(&member, source{workflow: workflow, tick: tick})
 		if items[i].Code != OK {
 			panic("task: a graph that was checked is refused")
 		}
@@ -222,11 +313,24 @@ func (m *Machine) acceptGraph(name string, tasks []NewTask, tick tickRef) Result
 	return Result{Items: items}
 }
 
+// resolveMemberEdges returns a copy of edges in which the positions of members are replaced by
+// their IDs, which are consecutive from firstID.
+func resolveMemberEdges(edges []Edge, firstID ID) []Edge {
+	resolved := slices.Clone(edges)
+	for i, edge := range resolved {
+		if edge.Member != 0 {
+			resolved[i] = Edge{Parent: firstID + ID(edge.Member) - 1, When: edge.When}
+		}
+	}
+	return resolved
+}
+
 // distinctQueues returns sorted copies of the tasks' queue names.
 func distinctQueues(tasks []NewTask) (names []string) {
 	for i := range tasks {
-		if at, found := slices.BinarySearch(names, tasks[i].Queue); !found {
-			names = slices.Insert(names, at, strings.Clone(tasks[i].Queue))
+		name := tasks[i].Queue
+		if at, found := slices.BinarySearch(names, name); !found {
+			names = slices.Insert(names, at, strings.Clone(name))
 		}
 	}
 	return names
