@@ -16,6 +16,14 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
+// This file decodes JSON into a message by walking the text along with the message's descriptor.
+// Read checks the syntax of the whole text first, so the functions below it take valid JSON without
+// surrounding spaces, and tell the type of a value by its first byte. json.go splits such text into
+// members and elements.
+//
+// An error starts at the invalid value. Each enclosing level adds its part of the path with
+// prefixField, so no path is built for valid input.
+
 // Error describes an invalid field.
 type Error struct {
 	Field   string // path of the field, such as tasks[0].priority; empty for the whole message
@@ -38,7 +46,9 @@ func (e *Error) Error() string {
 }
 
 // valueError returns an Error for an invalid value.
-func valueError(v []byte, problem string) error { return &Error{Value: clip(v), Problem: problem} }
+func valueError(raw []byte, problem string) error {
+	return &Error{Value: clip(raw), Problem: problem}
+}
 
 // UnknownError reports an unknown field name.
 type UnknownError struct {
@@ -73,9 +83,13 @@ func (e *UnknownError) Error() string {
 func nestedExample(descriptors protoreflect.FieldDescriptors, name string) string {
 	for i := range descriptors.Len() {
 		holder := descriptors.Get(i)
-		if holder.Message() == nil || holder.IsMap() || holder.Message().Fields().ByName(protoreflect.Name(name)) == nil {
+		if holder.Message() == nil || holder.IsMap() {
 			continue
 		}
+		if holder.Message().Fields().ByName(protoreflect.Name(name)) == nil {
+			continue
+		}
+
 		if holder.IsList() {
 			return fmt.Sprintf(`{"%s": [{"%s": …}]}`, holder.Name(), name)
 		}
@@ -90,11 +104,15 @@ func (r Reader) unknown(descriptors protoreflect.FieldDescriptors, name string) 
 	for i := range descriptors.Len() {
 		known = append(known, string(descriptors.Get(i).Name()))
 	}
+
+	// List each of the format's own names after the API's name that it stands for.
 	for _, own := range slices.Sorted(maps.Keys(r.Names)) {
-		if at := slices.Index(known, r.Names[own]); at >= 0 && !slices.Contains(known, own) {
+		at := slices.Index(known, r.Names[own])
+		if at >= 0 && !slices.Contains(known, own) {
 			known = slices.Insert(known, at+1, own)
 		}
 	}
+
 	return &UnknownError{
 		Name:  name,
 		Where: nestedExample(descriptors, name),
@@ -109,6 +127,7 @@ func (r Reader) suggest(descriptors protoreflect.FieldDescriptors, name string) 
 	if descriptors.ByName(protoreflect.Name(name+"_seconds")) != nil {
 		return name + "_seconds"
 	}
+
 	names := slices.Sorted(maps.Keys(r.Names))
 	for i := range descriptors.Len() {
 		names = append(names, string(descriptors.Get(i).Name()))
@@ -120,17 +139,21 @@ func (r Reader) suggest(descriptors protoreflect.FieldDescriptors, name string) 
 type Reader struct {
 	// Names maps the format's field names to the API's, where they differ.
 	Names map[string]string
+
 	// Short maps message names to a string field. A JSON string can be given instead of such a
 	// message, and sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
+
 	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does
 	// not support it.
 	EmptyLists bool
+
 	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of
 	// rejected.
 	Ignore func(name string) bool
 	// IgnoreOnlyEmpty limits Ignore to the fields whose value is null or "".
 	IgnoreOnlyEmpty bool
+
 	// OnZero, if set, is called for each field that the text sets to its default value, and that m
 	// therefore reports as unset.
 	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
@@ -148,6 +171,7 @@ func (r Reader) ReadLimited(text []byte, m proto.Message, limit Limit) error {
 	return r.Read(text, m)
 }
 
+// allow applies the Limit, if there is one, to a field that is a list, a map or a message.
 func (r Reader) allow(field protoreflect.FieldDescriptor, length int) error {
 	if r.limit == nil || !field.IsList() && field.Message() == nil {
 		return nil
@@ -171,15 +195,19 @@ func (r Reader) Read(text []byte, m proto.Message) error {
 // ReadOver decodes a JSON object into a message that contains defaults. The object's non-null
 // fields replace the defaults, except that map entries are merged.
 func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
-	m := defaults.ProtoReflect()
-	decoded := m.New().Interface()
+	message := defaults.ProtoReflect()
+	decoded := message.New().Interface()
 	if err := r.Read(text, decoded); err != nil {
 		return err
 	}
+
+	// Merge would append to lists, merge nested messages and skip zero values, so the fields that the
+	// text replaces are cleared first.
 	object, _ := value(text)
-	err := members(object, func(name string, v []byte) error {
-		if field := r.find(m.Descriptor().Fields(), name); v[0] != 'n' && !field.IsMap() {
-			m.Clear(field)
+	err := members(object, func(name string, raw []byte) error {
+		field := r.find(message.Descriptor().Fields(), name)
+		if !isNull(raw) && !field.IsMap() {
+			message.Clear(field)
 		}
 		return nil
 	})
@@ -188,7 +216,9 @@ func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 }
 
 // find returns the field with the given name in this format, or nil if there is none.
-func (r Reader) find(descriptors protoreflect.FieldDescriptors, name string) protoreflect.FieldDescriptor {
+func (r Reader) find(
+	descriptors protoreflect.FieldDescriptors, name string,
+) protoreflect.FieldDescriptor {
 	if own := protoreflect.Name(r.Names[name]); own != "" && descriptors.ByName(own) != nil {
 		return descriptors.ByName(own)
 	}
@@ -204,37 +234,45 @@ func Object(text []byte, names ...string) (map[string][]byte, error) {
 	if err := input.CheckJSON(text); err != nil {
 		return nil, err
 	}
+
 	object, _ := value(text)
 	if object[0] != '{' {
 		return nil, fmt.Errorf("want a JSON object, got %s", kindOf(object))
 	}
-	known := make(map[string]bool, len(names)) // There can be as many names as members.
+
+	// A map avoids quadratic time, because there can be as many names as members.
+	known := make(map[string]bool, len(names))
 	for _, name := range names {
 		known[name] = true
 	}
+
 	found := make(map[string][]byte, len(names))
-	return found, members(object, func(name string, v []byte) error {
+	err := members(object, func(name string, raw []byte) error {
 		if !known[name] {
 			return &UnknownError{Name: name, Known: strings.Join(names, " ")}
 		}
 		if found[name] != nil {
 			return duplicateError(name)
 		}
-		found[name] = v
+		found[name] = raw
 		return nil
 	})
+	return found, err
 }
 
 // Text decodes a JSON string, and returns an error for any other value.
-func Text(v []byte) (string, error) {
-	if v[0] != '"' {
-		if v[0] == '{' || v[0] == '[' {
-			return "", fmt.Errorf("want a quoted string, got %s", kindOf(v))
-		}
-		return "", valueError(v, fmt.Sprintf(`quote the string: "%s"`, clip(v)))
+func Text(raw []byte) (string, error) {
+	switch raw[0] {
+	case '"':
+		return unquote(raw)
+	case '{', '[':
+		return "", fmt.Errorf("want a quoted string, got %s", kindOf(raw))
 	}
-	return unquote(v)
+	return "", valueError(raw, fmt.Sprintf(`quote the string: "%s"`, clip(raw)))
 }
+
+// isNull reports whether a valid JSON value is null.
+func isNull(raw []byte) bool { return raw[0] == 'n' }
 
 func duplicateError(name string) error { return fmt.Errorf("%s is given twice", name) }
 
@@ -248,79 +286,107 @@ func prefixField(field string, err error) error {
 		}
 		return outer
 	}
+
 	if inner.Field != "" && inner.Field[0] != '[' {
 		field += "."
 	}
-	return &Error{Field: field + inner.Field, Value: inner.Value, Problem: inner.Problem, unknown: inner.unknown}
+	return &Error{
+		Field:   field + inner.Field,
+		Value:   inner.Value,
+		Problem: inner.Problem,
+		unknown: inner.unknown,
+	}
 }
 
-// object decodes a JSON object into m.
-func (r Reader) object(object []byte, m protoreflect.Message) error {
+// object decodes a JSON object into a message.
+func (r Reader) object(object []byte, message protoreflect.Message) error {
 	if r.isEmptyList(object) {
 		return nil
 	}
 	if object[0] != '{' {
 		return fmt.Errorf("want a JSON object, got %s", kindOf(object))
 	}
-	descriptors := m.Descriptor().Fields()
+
+	descriptors := message.Descriptor().Fields()
 	seen := make([]protoreflect.FieldNumber, 0, 16)       // on the stack
 	verbatim := map[protoreflect.FieldDescriptor][]byte{} // raw JSON of payloads and results
 	ignore := r.Ignore
-	r.Ignore = nil // in nested objects
-	err := members(object, func(name string, v []byte) error {
+	r.Ignore = nil // it does not apply to nested objects
+
+	err := members(object, func(name string, raw []byte) error {
 		field := r.find(descriptors, name)
-		if field == nil && ignore != nil && (!r.IgnoreOnlyEmpty || v[0] == 'n' || string(v) == `""`) && ignore(name) {
-			return nil
-		}
 		if field == nil {
+			mayIgnore := !r.IgnoreOnlyEmpty || isNull(raw) || string(raw) == `""`
+			if ignore != nil && mayIgnore && ignore(name) {
+				return nil
+			}
 			return r.unknown(descriptors, name)
 		}
+
 		if slices.Contains(seen, field.Number()) {
 			return duplicateError(name)
 		}
 		seen = append(seen, field.Number())
-		if twin := BytesFor(field); twin != nil {
-			verbatim[twin] = v
+
+		if bytesField := BytesFor(field); bytesField != nil {
+			verbatim[bytesField] = raw
 			return nil
 		}
-		if v[0] == 'n' { // null is the same as an omitted field.
-			return nil
-		}
-		if one := field.ContainingOneof(); one != nil && !one.IsSynthetic() && m.WhichOneof(one) != nil {
-			return fmt.Errorf("%s and %s are mutually exclusive", m.WhichOneof(one).Name(), name)
-		}
-		if err := r.field(m, field, v); err != nil {
-			return prefixField(name, err)
-		}
-		if r.OnZero != nil && !m.Has(field) {
-			r.OnZero(m, field)
-		}
-		return nil
+		return r.member(message, field, name, raw)
 	})
 	if err != nil {
 		return err
 	}
-	for field, v := range verbatim {
-		if err := r.setVerbatim(m, field, v); err != nil {
+
+	// The verbatim values come last, so that setVerbatim sees a conflicting member wherever it is in
+	// the object.
+	for field, raw := range verbatim {
+		if err := r.setVerbatim(message, field, raw); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// member decodes one member of an object into its field. name is the field's name as written.
+func (r Reader) member(
+	message protoreflect.Message, field protoreflect.FieldDescriptor, name string, raw []byte,
+) error {
+	if isNull(raw) {
+		return nil // null is the same as an omitted field
+	}
+	if oneof := field.ContainingOneof(); oneof != nil && !oneof.IsSynthetic() {
+		if other := message.WhichOneof(oneof); other != nil {
+			return fmt.Errorf("%s and %s are mutually exclusive", other.Name(), name)
+		}
+	}
+
+	if err := r.field(message, field, raw); err != nil {
+		return prefixField(name, err)
+	}
+	if r.OnZero != nil && !message.Has(field) {
+		r.OnZero(message, field)
+	}
+	return nil
+}
+
 // setVerbatim stores JSON in a bytes field. null is the JSON value only if no alternative is set.
 // Otherwise it means that the JSON is unset.
-func (r Reader) setVerbatim(m protoreflect.Message, field protoreflect.FieldDescriptor, v []byte) error {
-	var other protoreflect.FieldDescriptor
-	if m.Has(field) {
+func (r Reader) setVerbatim(
+	message protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte,
+) error {
+	var other protoreflect.FieldDescriptor // the alternative that is already set
+	if message.Has(field) {
 		other = field
-	} else if one := field.ContainingOneof(); one != nil {
-		other = m.WhichOneof(one)
+	} else if oneof := field.ContainingOneof(); oneof != nil {
+		other = message.WhichOneof(oneof)
 	}
+
 	switch {
 	case other == nil:
-		m.Set(field, protoreflect.ValueOfBytes(slices.Clone(v)))
-	case v[0] == 'n':
+		message.Set(field, protoreflect.ValueOfBytes(slices.Clone(raw)))
+	case isNull(raw):
+		// The alternative stays.
 	case other == field:
 		return r.conflictError(string(field.Name()))
 	default:
@@ -329,8 +395,9 @@ func (r Reader) setVerbatim(m protoreflect.Message, field protoreflect.FieldDesc
 	return nil
 }
 
-func (r Reader) isEmptyList(v []byte) bool {
-	return r.EmptyLists && v[0] == '[' && trimSpace(v[1:])[0] == ']'
+// isEmptyList reports whether a value is a [] that stands for an empty object; see EmptyLists.
+func (r Reader) isEmptyList(raw []byte) bool {
+	return r.EmptyLists && raw[0] == '[' && trimSpace(raw[1:])[0] == ']'
 }
 
 // jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as
@@ -340,8 +407,8 @@ const jsonSuffix = "_json"
 // BytesFor returns the bytes field that stores the text of a field such as payload_json, or nil for
 // any other field.
 func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
-	name, twin := strings.CutSuffix(string(field.Name()), jsonSuffix)
-	if !twin || !isValue(field) {
+	name, hasSuffix := strings.CutSuffix(string(field.Name()), jsonSuffix)
+	if !hasSuffix || !isValue(field) {
 		return nil
 	}
 	return field.ContainingMessage().Fields().ByName(protoreflect.Name(name))
@@ -360,51 +427,63 @@ func (r Reader) conflictError(field string) error {
 	return fmt.Errorf("%s and %s are mutually exclusive", names[0], names[1])
 }
 
+// isValue reports whether a field holds arbitrary JSON.
 func isValue(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Value"
 }
 
-// field decodes one object member into a field of m.
-func (r Reader) field(m protoreflect.Message, field protoreflect.FieldDescriptor, v []byte) error {
+// field decodes a JSON value that is not null into a field of a message.
+func (r Reader) field(
+	message protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte,
+) error {
 	switch {
 	case field.IsMap():
-		return r.pairs(m.Mutable(field).Map(), field, v)
+		return r.pairs(message.Mutable(field).Map(), field, raw)
 	case field.IsList():
-		list := m.Mutable(field).List()
-		return Elements(v, func(i int, element []byte) error {
-			if err := r.allow(field, i+1); err != nil {
-				return err
-			}
-			one, err := r.singleValue(list.NewElement, field, element)
-			if err != nil {
-				return prefixField(fmt.Sprintf("[%d]", i), err)
-			}
-			list.Append(one)
-			return nil
-		})
+		return r.list(message.Mutable(field).List(), field, raw)
 	}
+
 	if err := r.allow(field, 1); err != nil {
 		return err
 	}
-	one, err := r.singleValue(func() protoreflect.Value { return m.NewField(field) }, field, v)
-	if err == nil {
-		m.Set(field, one)
+	fresh := func() protoreflect.Value { return message.NewField(field) }
+	decoded, err := r.singleValue(fresh, field, raw)
+	if err != nil {
+		return err
 	}
-	return err
+	message.Set(field, decoded)
+	return nil
+}
+
+// list decodes a JSON array into a list field.
+func (r Reader) list(to protoreflect.List, field protoreflect.FieldDescriptor, raw []byte) error {
+	return Elements(raw, func(i int, element []byte) error {
+		if err := r.allow(field, i+1); err != nil {
+			return err
+		}
+		decoded, err := r.singleValue(to.NewElement, field, element)
+		if err != nil {
+			return prefixField(fmt.Sprintf("[%d]", i), err)
+		}
+		to.Append(decoded)
+		return nil
+	})
 }
 
 // pairs decodes a JSON object into a map field.
-func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, v []byte) error {
-	if r.isEmptyList(v) {
+func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, raw []byte) error {
+	if r.isEmptyList(raw) {
 		return nil
 	}
-	if v[0] != '{' {
-		return fmt.Errorf(`want an object, {"key": …}, got %s`, kindOf(v))
+	if raw[0] != '{' {
+		return fmt.Errorf(`want an object, {"key": …}, got %s`, kindOf(raw))
 	}
-	return members(v, func(name string, v []byte) error {
+
+	return members(raw, func(name string, raw []byte) error {
 		if err := r.allow(field, to.Len()+1); err != nil {
 			return err
 		}
+
 		key, err := Scalar(field.MapKey(), name)
 		if err != nil {
 			return prefixField(fmt.Sprintf("[%q]", name), err)
@@ -412,66 +491,83 @@ func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, v
 		if to.Has(key.MapKey()) {
 			return fmt.Errorf("%q is given twice", name)
 		}
-		one, err := r.singleValue(to.NewValue, field.MapValue(), v)
+
+		decoded, err := r.singleValue(to.NewValue, field.MapValue(), raw)
 		if err != nil {
 			return prefixField(fmt.Sprintf("[%q]", name), err)
 		}
-		to.Set(key.MapKey(), one)
+		to.Set(key.MapKey(), decoded)
 		return nil
 	})
 }
 
 // singleValue decodes a value that is neither a list nor a map. fresh allocates an empty message.
-func (r Reader) singleValue(fresh func() protoreflect.Value, field protoreflect.FieldDescriptor, v []byte) (protoreflect.Value, error) {
+func (r Reader) singleValue(
+	fresh func() protoreflect.Value, field protoreflect.FieldDescriptor, raw []byte,
+) (protoreflect.Value, error) {
 	if field.Message() == nil {
-		return scalar(field, v)
+		return scalar(field, raw)
 	}
 	if field.Message().FullName() == "google.protobuf.Timestamp" {
-		text, err := Text(v)
-		if err != nil {
-			return protoreflect.Value{}, errors.New(`want a time in quotes, such as "2030-01-31T08:00:00Z"`)
-		}
-		if len(text) > maxWord {
-			return protoreflect.Value{}, valueError(v, errLongWord.Error())
-		}
-		t, err := input.Time(text)
-		if err != nil {
-			return protoreflect.Value{}, valueError(v, err.Error())
-		}
-		return protoreflect.ValueOfMessage(timestamppb.New(t).ProtoReflect()), nil
+		return timestampValue(raw)
 	}
-	m := fresh()
-	if short := r.Short[field.Message().Name()]; short != "" && v[0] == '"' {
-		text, err := unquote(v)
-		m.Message().Set(field.Message().Fields().ByName(short), protoreflect.ValueOfString(text))
-		return m, err
+
+	decoded := fresh()
+	if short := r.Short[field.Message().Name()]; short != "" && raw[0] == '"' {
+		text, err := unquote(raw)
+		shortField := field.Message().Fields().ByName(short)
+		decoded.Message().Set(shortField, protoreflect.ValueOfString(text))
+		return decoded, err
 	}
+
+	// The other well-known types, such as Duration, have JSON forms of their own.
 	if field.Message().ParentFile().Package() == "google.protobuf" {
-		return m, protojson.Unmarshal(v, m.Message().Interface())
+		return decoded, protojson.Unmarshal(raw, decoded.Message().Interface())
 	}
-	return m, r.object(v, m.Message())
+	return decoded, r.object(raw, decoded.Message())
+}
+
+// timestampValue decodes a JSON string in one of the formats of input.Time.
+func timestampValue(raw []byte) (none protoreflect.Value, err error) {
+	text, err := Text(raw)
+	if err != nil {
+		return none, errors.New(`want a time in quotes, such as "2030-01-31T08:00:00Z"`)
+	}
+	if len(text) > maxWord {
+		return none, valueError(raw, errLongWord.Error())
+	}
+
+	parsed, err := input.Time(text)
+	if err != nil {
+		return none, valueError(raw, err.Error())
+	}
+	return protoreflect.ValueOfMessage(timestamppb.New(parsed).ProtoReflect()), nil
 }
 
 // scalar decodes a JSON value for a field that is not a message.
-func scalar(field protoreflect.FieldDescriptor, v []byte) (none protoreflect.Value, err error) {
+func scalar(field protoreflect.FieldDescriptor, raw []byte) (none protoreflect.Value, err error) {
 	if field.Kind() == protoreflect.BytesKind {
-		return bytesValue(field, v)
+		return bytesValue(field, raw)
 	}
+
 	var text string
-	if kind := field.Kind(); kind == protoreflect.StringKind || v[0] == '"' {
-		if text, err = Text(v); err != nil {
+	switch {
+	case field.Kind() == protoreflect.StringKind || raw[0] == '"':
+		text, err = Text(raw)
+		if err != nil {
 			return none, err
 		}
-	} else if v[0] == '{' || v[0] == '[' {
-		return none, fmt.Errorf("can't be an %s", kindOf(v))
-	} else {
-		text = string(v)
+	case raw[0] == '{' || raw[0] == '[':
+		return none, fmt.Errorf("can't be an %s", kindOf(raw))
+	default:
+		text = string(raw)
 	}
-	one, err := Scalar(field, text)
+
+	parsed, err := Scalar(field, text)
 	if err != nil {
-		return none, valueError(v, err.Error())
+		return none, valueError(raw, err.Error())
 	}
-	return one, nil
+	return parsed, nil
 }
 
 // Scalar parses unquoted text as the value of a field that is not a message.
@@ -480,12 +576,14 @@ func Scalar(field protoreflect.FieldDescriptor, text string) (none protoreflect.
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(text), nil
 	case protoreflect.BytesKind:
-		b, err := base64Of(text)
-		return protoreflect.ValueOfBytes(b), err
+		decoded, err := base64Of(text)
+		return protoreflect.ValueOfBytes(decoded), err
 	}
+
 	if len(text) > maxWord {
 		return none, errLongWord
 	}
+
 	switch field.Kind() {
 	case protoreflect.BoolKind:
 		if word, ok := input.Name(text, []string{"true", "false"}); ok {
@@ -500,29 +598,34 @@ func Scalar(field protoreflect.FieldDescriptor, text string) (none protoreflect.
 	return whole(field, text)
 }
 
+// double parses a floating-point number. A field of seconds also accepts a duration, as in
+// input.Duration.
 func double(field protoreflect.FieldDescriptor, text string) (none protoreflect.Value, err error) {
-	n, err := strconv.ParseFloat(input.Trim(text), 64)
+	number, err := strconv.ParseFloat(input.Trim(text), 64)
 	if strings.HasSuffix(string(field.Name()), "_seconds") && err != nil {
-		d, err := input.Duration(text)
+		duration, err := input.Duration(text)
 		if err != nil {
 			return none, errors.New("want seconds, such as 90 or 0.5")
 		}
-		return protoreflect.ValueOfFloat64(d.Seconds()), nil
+		return protoreflect.ValueOfFloat64(duration.Seconds()), nil
 	}
 	if err != nil {
 		return none, errors.New("want a number")
 	}
+
 	if field.Kind() == protoreflect.FloatKind {
-		return protoreflect.ValueOfFloat32(float32(n)), nil
+		return protoreflect.ValueOfFloat32(float32(number)), nil
 	}
-	return protoreflect.ValueOfFloat64(n), nil
+	return protoreflect.ValueOfFloat64(number), nil
 }
 
+// whole parses an integer, and checks that it fits the field's type.
 func whole(field protoreflect.FieldDescriptor, text string) (none protoreflect.Value, err error) {
 	digits, err := input.Whole(text)
 	if err != nil {
 		return none, err
 	}
+
 	switch field.Kind() {
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
 		n, err := strconv.ParseUint(digits, 10, 32)
@@ -558,24 +661,29 @@ func enum(values protoreflect.EnumValueDescriptors, text string) (none protorefl
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
 		return protoreflect.ValueOfEnum(protoreflect.EnumNumber(n)), nil
 	}
+
 	names := make([]string, values.Len())
 	for i := range names {
 		names[i] = string(values.Get(i).Name())
 	}
+
 	if name, ok := input.Name(text, names); ok {
 		return protoreflect.ValueOfEnum(values.ByName(protoreflect.Name(name)).Number()), nil
 	}
-	if strings.HasSuffix(names[0], "unspecified") || strings.HasSuffix(names[0], "default") { // Do not suggest the zero value.
+
+	// Do not suggest the zero value.
+	if strings.HasSuffix(names[0], "unspecified") || strings.HasSuffix(names[0], "default") {
 		names = names[1:]
 	}
-	return none, errors.New("want " + strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1])
+	last := len(names) - 1
+	return none, errors.New("want " + strings.Join(names[:last], ", ") + " or " + names[last])
 }
 
 // clip truncates a value for an error message.
-func clip(v []byte) string {
+func clip(raw []byte) string {
 	const most = 60
-	if len(v) <= most {
-		return string(v)
+	if len(raw) <= most {
+		return string(raw)
 	}
-	return strings.ToValidUTF8(string(v[:most]), "") + "…"
+	return strings.ToValidUTF8(string(raw[:most]), "") + "…"
 }

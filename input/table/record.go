@@ -10,15 +10,26 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
+// This file splits text into records and cells, and knows nothing about headers. detect.go scans a
+// sample with each candidate delimiter, and Reader (table.go) scans the file with the one that fits
+// best.
+//
+// The syntax is that of RFC 4180, with these additions:
+//
+//   - A line ends with LF, CRLF or CR.
+//   - A quote opens a quoted value only at the start of a cell. Elsewhere it is text, as in 5" disk.
+//   - Spaces around a quoted value are dropped.
+//   - If scanner.padded is set, the spaces after a delimiter are dropped too.
+
 // record is a row before it is matched to the header.
 type record struct {
-	line       int
+	line       int // the line on which it starts, from 1
 	cells      []string
 	afterEmpty bool // an empty row precedes it
-	padded     bool // a space follows every delimiter, as in "name, email"
+	padded     bool // it has a delimiter, and a space follows every one, as in "name, email"
 }
 
-// extent is the number of cells up to the last one that is not blank.
+// extent is the number of cells up to the last one that is not blank. It is 0 for an empty row.
 func (r record) extent() int {
 	n := len(r.cells)
 	for n > 0 && blank(r.cells[n-1]) {
@@ -29,49 +40,38 @@ func (r record) extent() int {
 
 func blank(cell string) bool { return input.Trim(cell) == "" }
 
-// scanner splits text into records as in RFC 4180, with any line end.
+// checkText rejects a record that is not UTF-8.
+func (r record) checkText() error {
+	text := strings.Join(r.cells, "\n")
+	if err := input.CheckText([]byte(text)); err != nil {
+		return &input.LineError{Line: r.line, Err: fmt.Errorf("%w: %w", ErrEncoding, err)}
+	}
+	return nil
+}
+
+// scanner splits text into records.
 //
-// encoding/csv does not fit: it has no CR line ends or size limit, changes CRLF inside values, and
-// accepts the quote in 5" disk only in a mode that also lets an unclosed quote swallow the
-// following rows.
+// It does not use encoding/csv, which has no CR line ends or size limit, and changes CRLF inside
+// values. That package also accepts the quote in 5" disk only in a mode that lets an unclosed quote
+// consume the following rows.
 type scanner struct {
 	in        *bufio.Reader
 	delimiter byte
-	padded    bool // drop the spaces after a delimiter
-	line      int
-	size      int    // bytes read for the current record
-	cell      []byte // buffer that is reused for each cell
+	padded    bool // whether to drop the spaces after a delimiter; Reader copies it from the header
+
+	line int    // the line of the next byte, from 1
+	size int    // the bytes read for the current record, which MaxRowBytes limits
+	cell []byte // the value of the current cell; the buffer is reused
 }
 
 func newScanner(in *bufio.Reader, delimiter byte) *scanner {
 	return &scanner{in: in, delimiter: delimiter, line: 1}
 }
 
-// read returns the next byte and counts lines.
-func (s *scanner) read() (byte, error) {
-	c, err := s.in.ReadByte()
-	if err != nil {
-		return 0, err
-	}
-	if c == '\n' || c == '\r' && !s.nextIs('\n') {
-		s.line++
-	}
-	s.size++
-	if s.size > MaxRowBytes {
-		return 0, fmt.Errorf("the row is longer than %d bytes: check for an unclosed quote", MaxRowBytes)
-	}
-	return c, nil
-}
-
-func (s *scanner) nextIs(c byte) bool {
-	next, _ := s.in.Peek(1) // the next read reports the error
-	return len(next) == 1 && next[0] == c
-}
-
-// skipTo discards the text before a line, ignoring any quotes in it.
+// skipTo discards the text before a line, ignoring any quotes in it. It stops early if a read fails.
 func (s *scanner) skipTo(line int) {
 	for s.line < line {
-		s.size = 0
+		s.size = 0 // MaxRowBytes does not apply to skipped text
 		if _, err := s.read(); err != nil {
 			return
 		}
@@ -80,76 +80,142 @@ func (s *scanner) skipTo(line int) {
 
 // next returns the next record that is not empty, or io.EOF.
 func (s *scanner) next() (record, error) {
-	for afterEmpty := false; ; afterEmpty = true {
-		if _, err := s.in.Peek(1); err != nil {
+	skippedEmpty := false
+	for {
+		row, err := s.readRecord()
+		if err != nil {
 			return record{}, err
 		}
-		r := record{line: s.line, afterEmpty: afterEmpty, padded: true}
-		s.size = 0
-		for more := true; more; {
-			r.padded = r.padded && (len(r.cells) == 0 || s.nextIs(' '))
-			var err error
-			if more, err = s.readCell(len(r.cells) > 0); err != nil {
-				return record{}, &input.LineError{Line: r.line, Err: err}
-			}
-			r.cells = append(r.cells, string(s.cell))
+		if row.extent() > 0 {
+			row.afterEmpty = skippedEmpty
+			return row, nil
 		}
-		if r.extent() > 0 {
-			r.padded = r.padded && len(r.cells) > 1
-			return r, nil
+		skippedEmpty = true
+	}
+}
+
+// readRecord reads one record, which may be empty, and its line end. It returns io.EOF if no text
+// is left.
+func (s *scanner) readRecord() (record, error) {
+	if _, err := s.in.Peek(1); err != nil {
+		return record{}, err
+	}
+
+	row := record{line: s.line}
+	s.size = 0
+	allPadded := true // a space has followed every delimiter so far
+	for {
+		afterDelimiter := len(row.cells) > 0
+		if afterDelimiter && allPadded {
+			allPadded = s.nextIs(' ')
+		}
+
+		more, err := s.readCell(afterDelimiter)
+		if err != nil {
+			return record{}, &input.LineError{Line: row.line, Err: err}
+		}
+		row.cells = append(row.cells, string(s.cell))
+		if !more {
+			row.padded = allPadded && len(row.cells) > 1
+			return row, nil
 		}
 	}
 }
 
-// readCell reads a value into s.cell, and reports whether a delimiter follows it.
+// readCell reads a value into s.cell, and consumes the delimiter or line end after it. It reports
+// whether that was a delimiter, which means that the record has more cells.
 func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 	s.cell = s.cell[:0]
-	for leading, closed := true, false; ; {
+	dropPadding := afterDelimiter && s.padded
+	atStart := true     // s.cell has no unquoted text other than spaces
+	afterQuote := false // a quoted value is complete, so only spaces may follow
+
+	for {
 		c, err := s.read()
-		switch {
-		case err != nil && errors.Is(err, io.EOF): // errors.Is is too slow for every byte
-			return false, nil
-		case err != nil:
+		if err != nil {
+			if errors.Is(err, io.EOF) {
+				return false, nil // the last line needs no line end
+			}
 			return false, err
-		case c == s.delimiter, c == '\n', c == '\r' && !s.nextIs('\n'):
-			return c == s.delimiter, nil
-		case c == '\r', c == ' ' && (closed || leading && afterDelimiter && s.padded):
-		case closed:
-			return false, fmt.Errorf("text follows the quoted value %.40q: double the quotes inside a quoted value", s.cell)
-		case c == '"' && leading:
+		}
+
+		switch {
+		case c == s.delimiter:
+			return true, nil
+
+		case c == '\n', c == '\r' && !s.nextIs('\n'):
+			return false, nil
+
+		case c == '\r':
+			// This is the CR of a CRLF. The LF ends the cell.
+
+		case c == ' ' && (afterQuote || atStart && dropPadding):
+			// The space is not part of the value.
+
+		case afterQuote:
+			return false, fmt.Errorf(
+				"text follows the quoted value %.40q: double the quotes inside a quoted value",
+				s.cell)
+
+		case c == '"' && atStart:
 			if err := s.readQuoted(); err != nil {
 				return false, err
 			}
-			closed = true
+			afterQuote = true
+
 		default:
-			s.cell, leading = append(s.cell, c), leading && c == ' '
+			s.cell = append(s.cell, c)
+			atStart = atStart && c == ' '
 		}
 	}
 }
 
-// readQuoted reads up to the closing quote.
+// readQuoted reads the text after an opening quote into s.cell, and consumes the closing quote.
+// Delimiters and line ends are part of the value, and two quotes stand for one.
 func (s *scanner) readQuoted() error {
-	s.cell = s.cell[:0]
+	s.cell = s.cell[:0] // drop any spaces before the opening quote
 	for {
 		c, err := s.read()
-		switch {
-		case errors.Is(err, io.EOF):
+		if errors.Is(err, io.EOF) {
 			return errors.New("a quote is not closed, or the file is truncated")
-		case err != nil:
+		}
+		if err != nil {
 			return err
-		case c == '"' && !s.nextIs('"'):
-			return nil
-		case c == '"':
-			_, _ = s.in.Discard(1) // nextIs has buffered it
+		}
+
+		if c == '"' {
+			if !s.nextIs('"') {
+				return nil
+			}
+			_, _ = s.in.Discard(1) // cannot fail, because nextIs has buffered the second quote
 		}
 		s.cell = append(s.cell, c)
 	}
 }
 
-// checkText rejects a record that is not UTF-8.
-func (r record) checkText() error {
-	if err := input.CheckText([]byte(strings.Join(r.cells, "\n"))); err != nil {
-		return &input.LineError{Line: r.line, Err: fmt.Errorf("%w: %w", ErrEncoding, err)}
+// read returns the next byte. It counts lines, and enforces MaxRowBytes.
+func (s *scanner) read() (byte, error) {
+	c, err := s.in.ReadByte()
+	if err != nil {
+		return 0, err
 	}
-	return nil
+
+	// A CRLF counts once, at its LF.
+	if c == '\n' || c == '\r' && !s.nextIs('\n') {
+		s.line++
+	}
+
+	s.size++
+	if s.size > MaxRowBytes {
+		return 0, fmt.Errorf(
+			"the row is longer than %d bytes: check for an unclosed quote",
+			MaxRowBytes)
+	}
+	return c, nil
+}
+
+// nextIs reports whether the next byte is c, without consuming it.
+func (s *scanner) nextIs(c byte) bool {
+	next, _ := s.in.Peek(1) // the next read reports the error
+	return len(next) == 1 && next[0] == c
 }

@@ -14,14 +14,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file reads a task file twice, so that an invalid line is found before any task is sent.
+// Check validates every task and caches the tasks (cache.go). Batches then divides them into
+// requests, and parses again only those that the cache does not hold.
+
 // MaxPayloadBytes is the size limit of a task's payload.
 const MaxPayloadBytes = 1 << 20
 
 const (
-	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks and 4
-	// MiB.
+	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks
+	// and 4 MiB.
 	batchTasks = 5_000
 	batchBytes = 3 << 20
+
 	// maxLineBytes is enough for a base64-encoded payload and the other fields.
 	maxLineBytes = 2 * MaxPayloadBytes
 	bufferBytes  = 64 << 10
@@ -43,7 +48,8 @@ type File struct {
 // the tasks can be validated before they are sent. Tasks without a queue go to defaultQueue. The
 // caller must close the File.
 func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
-	f := &File{name: path, path: path, defaultQueue: defaultQueue}
+	file := &File{name: path, path: path, defaultQueue: defaultQueue}
+
 	source := stdin
 	if path != "-" {
 		info, err := os.Stat(path)
@@ -51,11 +57,12 @@ func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 			return nil, err
 		}
 		if info.Mode().IsRegular() {
-			return f, nil
+			return file, nil
 		}
 		if info.IsDir() {
 			return nil, fmt.Errorf("%s is a directory", path)
 		}
+
 		pipe, err := os.Open(path)
 		if err != nil {
 			return nil, err
@@ -63,11 +70,11 @@ func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 		defer pipe.Close()
 		source = pipe
 	}
-	return f, f.spool(source)
+	return file, file.spool(source)
 }
 
 // Default sets the values for the fields that a task in the file omits.
-func (f *File) Default(t *rowlockv1.NewTask) { f.defaults = t }
+func (f *File) Default(defaults *rowlockv1.NewTask) { f.defaults = defaults }
 
 // spool copies a source that can be read only once to a temporary file.
 func (f *File) spool(source io.Reader) error {
@@ -75,7 +82,9 @@ func (f *File) spool(source io.Reader) error {
 	if err != nil {
 		return err
 	}
-	f.path, f.temporary = temp.Name(), true
+	f.path = temp.Name()
+	f.temporary = true
+
 	_, err = io.Copy(temp, source)
 	if err = errors.Join(err, temp.Close()); err != nil {
 		return errors.Join(fmt.Errorf("copying the tasks to a temporary file: %w", err), f.Close())
@@ -104,12 +113,13 @@ type Batch struct {
 type batchSize struct{ tasks, bytes int }
 
 // add counts a task, and reports whether it starts a batch.
-func (s *batchSize) add(t *rowlockv1.NewTask) bool {
-	size := proto.Size(t) + 8 // 8 bytes cover the field's tag and length.
+func (s *batchSize) add(newTask *rowlockv1.NewTask) bool {
+	size := proto.Size(newTask) + 8 // for the field's tag and length
 	if s.tasks == batchTasks || s.bytes+size > batchBytes {
 		*s = batchSize{}
 	}
-	s.tasks, s.bytes = s.tasks+1, s.bytes+size
+	s.tasks++
+	s.bytes += size
 	return s.tasks == 1
 }
 
@@ -117,76 +127,90 @@ func (s *batchSize) add(t *rowlockv1.NewTask) bool {
 // line. It caches the tasks, so that Batches does not parse them again.
 func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCacheBytes)) }
 
-func (f *File) check(c *cache) (tasks int, err error) {
-	p, t := newParser(f.defaults, f.defaultQueue), &rowlockv1.NewTask{}
-	limits, batches := message.Limits{}.WithDefaults(), newSummarizer()
-	p.onRead = batches.read
+// check is Check with a given cache, which it closes if the file is invalid.
+func (f *File) check(cache *cache) (tasks int, err error) {
+	parser := newParser(f.defaults, f.defaultQueue)
+	parsed := &rowlockv1.NewTask{} // reused for every line
+	limits := message.Limits{}.WithDefaults()
+	batches := newSummarizer()
+	parser.onRead = batches.read
+
 	err = f.Scan(maxLineBytes, func(number int, text []byte) error {
-		if err := p.parse(text, t); err != nil {
+		if err := parser.parse(text, parsed); err != nil {
 			return InLine(number, err)
 		}
 		// A server rejects a whole request for one invalid task, which would stop the load part-way.
-		if err := limits.NewTask(&task.NewTask{}, t); err != nil {
+		if err := limits.NewTask(&task.NewTask{}, parsed); err != nil {
 			return InLine(number, err)
 		}
+
 		tasks++
-		c.add(number, t)
-		batches.add(number, t)
+		cache.add(number, parsed)
+		batches.add(number, parsed)
 		return nil
 	})
 	if err != nil {
-		c.close()
+		cache.close()
 		return tasks, err
 	}
-	c.flush()
+
+	cache.flush()
 	f.checked.close()
-	f.checked, f.summaries = c, batches.summaries
+	f.checked = cache
+	f.summaries = batches.summaries
 	return tasks, nil
 }
 
 // Batches calls fn for each batch in order, and stops at the first error.
 func (f *File) Batches(fn func(Batch) error) error {
-	var b Batch
+	var batch Batch
 	var size batchSize
-	err := f.lines(func(number int, t *rowlockv1.NewTask) error {
-		starts := size.add(t)
-		if starts && len(b.Tasks) > 0 {
-			if err := fn(b); err != nil {
+	err := f.lines(func(number int, newTask *rowlockv1.NewTask) error {
+		startsBatch := size.add(newTask)
+		if startsBatch && len(batch.Tasks) > 0 {
+			if err := fn(batch); err != nil {
 				return err
 			}
-			b = Batch{}
+			batch = Batch{}
 		}
-		b.Tasks, b.Lines = append(b.Tasks, t), append(b.Lines, number)
+		batch.Tasks = append(batch.Tasks, newTask)
+		batch.Lines = append(batch.Lines, number)
 		return nil
 	})
-	if err != nil || len(b.Tasks) == 0 {
+	if err != nil || len(batch.Tasks) == 0 {
 		return err
 	}
-	return fn(b)
+	return fn(batch)
 }
 
 // LineError is an error in the task that starts on a given line.
 type LineError = input.LineError
 
 // lines calls fn with each task and the line on which it starts.
-func (f *File) lines(fn func(number int, t *rowlockv1.NewTask) error) error {
-	p, skip := newParser(f.defaults, f.defaultQueue), 0
-	if c := f.checked; c != nil {
-		if err := c.each(fn); err != nil || !c.partial {
+func (f *File) lines(fn func(number int, newTask *rowlockv1.NewTask) error) error {
+	parser := newParser(f.defaults, f.defaultQueue)
+	skip := 0 // the tasks at the start of the file that the cache has supplied
+	if cached := f.checked; cached != nil {
+		if err := cached.each(fn); err != nil {
 			return err
 		}
-		skip = c.tasks
+		if !cached.partial {
+			return nil
+		}
+		skip = cached.tasks
 	}
+
 	return f.Scan(maxLineBytes, func(number int, text []byte) error {
 		skip--
 		if skip >= 0 {
 			return nil
 		}
-		t := &rowlockv1.NewTask{}
-		if err := p.parse(text, t); err != nil {
+
+		newTask := &rowlockv1.NewTask{}
+		if err := parser.parse(text, newTask); err != nil {
 			return InLine(number, err)
 		}
-		return fn(number, t)
+		return fn(number, newTask)
 	})
 }
 
@@ -197,6 +221,7 @@ func (f *File) Scan(longest int, fn func(number int, text []byte) error) error {
 		return err
 	}
 	defer file.Close()
+
 	if f.table != nil {
 		return f.table.scan(file, fn)
 	}
