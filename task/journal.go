@@ -7,6 +7,18 @@ import (
 	"math"
 )
 
+// A journal records the progress of a task's handler: one entry for each step, checkpoint, sleep,
+// wait or child. When the task runs again, the handler finds its earlier results there. The
+// commands are in journal_command.go, and journal_write.go applies a worker's writes.
+//
+// A journal is never decoded into structs. The types journal and entry are views of its stored
+// bytes, with accessors for the fields. A view aliases the arena, and any change of the task's cold
+// fields can move those bytes. The functions that resize a journal therefore return the new view,
+// and callers keep an entry's offset instead of the entry.
+//
+// This file has the layout of journals and entries, the functions that add, change and remove
+// entries, and the accounting for the limits.
+
 // Limits of one journal. Apply depends on them, so changing one requires a feature level.
 const (
 	// MaxJournalEntries is the number of entries.
@@ -65,16 +77,27 @@ type journal []byte
 
 // Offsets in the header of a journal.
 const (
-	journalLast        = 0  // uint32: the highest number that was assigned
-	journalCount       = 4  // uint32: entries
-	journalRemaining   = 8  // uint32: awaited entries that must finish before the task resumes
-	journalValueBytes  = 12 // uint32: the size of all stored values
-	journalWrittenAt   = 16 // Time: when a worker last added or changed an entry
-	journalWriterStart = 24 // Time: when the last lease began that did so without JournalWrite.ConfirmsFailures
-	journalFurthest    = 32 // uint32: the number at which the handler last reached a new entry or saved a checkpoint
-	journalHeader      = 36
+	// journalLast is a uint32: the highest number that was assigned.
+	journalLast = 0
+	// journalCount is a uint32: the number of entries.
+	journalCount = 4
+	// journalRemaining is a uint32: how many awaited entries must finish before the task resumes.
+	journalRemaining = 8
+	// journalValueBytes is a uint32: the size of all stored values.
+	journalValueBytes = 12
+	// journalWrittenAt is a Time: when a worker last added or changed an entry.
+	journalWrittenAt = 16
+	// journalWriterStart is a Time: the start of the last lease that added or changed an entry
+	// without JournalWrite.ConfirmsFailures.
+	journalWriterStart = 24
+	// journalFurthest is a uint32: the number at which the handler last reached a new entry or saved
+	// a checkpoint.
+	journalFurthest = 32
+
+	journalHeader = 36 // the size of the header
 )
 
+// get returns a uint32 of the header. It returns 0 for a task without a journal.
 func (j journal) get(offset int) uint32 {
 	if len(j) == 0 {
 		return 0
@@ -82,6 +105,7 @@ func (j journal) get(offset int) uint32 {
 	return binary.LittleEndian.Uint32(j[offset:])
 }
 
+// time returns a Time of the header. It returns 0 for a task without a journal.
 func (j journal) time(offset int) Time {
 	if len(j) == 0 {
 		return 0
@@ -89,9 +113,12 @@ func (j journal) time(offset int) Time {
 	return Time(binary.LittleEndian.Uint64(j[offset:]))
 }
 
-func (j journal) set(offset int, v uint32)   { binary.LittleEndian.PutUint32(j[offset:], v) }
-func (j journal) add(offset, change int)     { j.set(offset, uint32(int(j.get(offset))+change)) }
-func (j journal) setTime(offset int, t Time) { binary.LittleEndian.PutUint64(j[offset:], uint64(t)) }
+func (j journal) set(offset int, v uint32) { binary.LittleEndian.PutUint32(j[offset:], v) }
+func (j journal) add(offset, change int)   { j.set(offset, uint32(int(j.get(offset))+change)) }
+
+func (j journal) setTime(offset int, t Time) {
+	binary.LittleEndian.PutUint64(j[offset:], uint64(t))
+}
 
 // all yields each entry with its offset. The journal must not be resized meanwhile.
 func (j journal) all() iter.Seq2[int, entry] {
@@ -106,6 +133,7 @@ func (j journal) all() iter.Seq2[int, entry] {
 	}
 }
 
+// at returns the entry that starts at an offset.
 func (j journal) at(offset int) entry {
 	e := entry(j[offset:])
 	return e[:e.size()]
@@ -127,17 +155,25 @@ func (j journal) valid() bool {
 	if len(j) < journalHeader {
 		return false
 	}
+
 	var count, last uint32
 	values := 0
 	for rest := entry(j[journalHeader:]); len(rest) > 0; rest = rest[rest.size():] {
-		if len(rest) < entryHeader || !rest.valid() || !rest.validExtension() || rest.size() > len(rest) || rest.number() <= last {
+		// Each check makes it safe to read the fields that the next one needs.
+		if len(rest) < entryHeader || !rest.valid() || !rest.validExtension() {
+			return false
+		}
+		if rest.size() > len(rest) || rest.number() <= last {
 			return false
 		}
 		count++
 		last = rest.number()
 		values += rest.storedBytes()
 	}
-	return count == j.get(journalCount) && last <= j.get(journalLast) && values == int(j.get(journalValueBytes))
+
+	return count == j.get(journalCount) &&
+		last <= j.get(journalLast) &&
+		values == int(j.get(journalValueBytes))
 }
 
 // entry is one encoded journal entry: fixed fields, the name, an optional extension, and the value
@@ -149,15 +185,23 @@ const (
 	entryKind    = 0
 	entryState   = 1
 	entryFlags   = 2
-	entryNameLen = 3  // the length of the name, minus one
-	entryNumber  = 4  // uint32
-	entryStarted = 8  // Time
-	entryEnded   = 16 // Time; for a pending child, the deadline for importing it, or 0
-	entryRef     = 24 // uint64: a sleep's or signal's deadline, a child's ID, a checkpoint's revision, or a failed step's failureRef
-	entryLen     = 32 // uint32: the size of the value (for a failed entry, the error text and then its detail)
+	entryNameLen = 3 // the length of the name, minus one
+	entryNumber  = 4 // uint32
+	entryStarted = 8 // Time
+
+	// entryEnded is a Time. For a pending child, it is the deadline for importing the child, or 0.
+	entryEnded = 16
+	// entryRef is a uint64: the deadline of a sleep or signal, the ID of a child, the revision of a
+	// checkpoint, or the failureRef of a failed step.
+	entryRef = 24
+	// entryLen is a uint32: the size of the value. The value of a failed entry is the error text,
+	// followed by its detail.
+	entryLen = 32
+
 	entrySum     = 36 // uint32: the CRC-32C of the value
 	entryReached = 40 // uint32: see entry.position
-	entryHeader  = 44
+
+	entryHeader = 44 // the size of the fixed fields
 )
 
 // The flags of an entry.
@@ -183,14 +227,15 @@ const (
 
 // newEntry encodes a pending entry without a value.
 func newEntry(kind EntryKind, name string, number uint32, started Time, ref uint64) entry {
-	e := append(make(entry, entryHeader, entryHeader+len(name)), name...)
-	e[entryKind] = byte(kind)
-	e[entryState] = byte(EntryPending)
-	e[entryNameLen] = byte(len(name) - 1)
-	binary.LittleEndian.PutUint32(e[entryNumber:], number)
-	binary.LittleEndian.PutUint64(e[entryStarted:], uint64(started))
-	e.setRef(ref)
-	return e
+	created := make(entry, entryHeader, entryHeader+len(name))
+	created = append(created, name...)
+	created[entryKind] = byte(kind)
+	created[entryState] = byte(EntryPending)
+	created[entryNameLen] = byte(len(name) - 1)
+	binary.LittleEndian.PutUint32(created[entryNumber:], number)
+	binary.LittleEndian.PutUint64(created[entryStarted:], uint64(started))
+	created.setRef(ref)
+	return created
 }
 
 func (e entry) kind() EntryKind    { return EntryKind(e[entryKind]) }
@@ -213,6 +258,7 @@ func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
 func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryReached:]) }
 func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReached:], p) }
 
+// size returns the length of the encoded entry. e may include later entries.
 func (e entry) size() int {
 	if e.has(entryExternal | entryOmitted) {
 		return e.valueStart()
@@ -220,8 +266,10 @@ func (e entry) size() int {
 	return e.valueStart() + e.valueLen()
 }
 
+// extensionHeader is the size of the length that precedes an extension.
 const extensionHeader = 4
 
+// valueStart returns the offset at which an inline value starts.
 func (e entry) valueStart() int {
 	n := e.nameEnd()
 	if e.has(entryExtended) {
@@ -243,11 +291,13 @@ func (e entry) extension() []byte {
 
 // extended returns a copy of e up to its name, followed by the extension unless that is empty.
 func (e entry) extended(extension []byte) entry {
-	out := append(make(entry, 0, e.nameEnd()+extensionSize(len(extension))), e[:e.nameEnd()]...)
+	out := make(entry, 0, e.nameEnd()+extensionSize(len(extension)))
+	out = append(out, e[:e.nameEnd()]...)
 	out[entryFlags] &^= entryExtended
 	if len(extension) == 0 {
 		return out
 	}
+
 	out[entryFlags] |= entryExtended
 	out = binary.LittleEndian.AppendUint32(out, uint32(len(extension)))
 	return append(out, extension...)
@@ -276,11 +326,20 @@ func (e entry) validExtension() bool {
 	if !e.has(entryExtended) {
 		return e.kind() != EntryRace && e.kind() != EntryMessage
 	}
-	if len(e) < e.nameEnd()+extensionHeader || binary.LittleEndian.Uint32(e[e.nameEnd():]) > maxJournalBytes || len(e) < e.valueStart() {
+
+	if len(e) < e.nameEnd()+extensionHeader {
 		return false
 	}
-	v := e.envelope()
-	return v == nil || len(v) >= envelopeMailbox && len(v) <= envelopeMailbox+MaxEntryName
+	length := binary.LittleEndian.Uint32(e[e.nameEnd():])
+	if length > maxJournalBytes || len(e) < e.valueStart() {
+		return false
+	}
+
+	envelope := e.envelope()
+	if envelope == nil {
+		return true
+	}
+	return len(envelope) >= envelopeMailbox && len(envelope) <= envelopeMailbox+MaxEntryName
 }
 
 // detailLen returns the size of the error detail at the end of a failed step's value.
@@ -356,130 +415,166 @@ func (e entry) omitValue() {
 
 func (e entry) setLen(n int) { binary.LittleEndian.PutUint32(e[entryLen:], uint32(n)) }
 
+// valid reports whether the fixed fields of an entry from the disk are consistent.
 func (e entry) valid() bool {
-	storage := e[entryFlags] & (entryExternal | entryOmitted)
-	return e.kind() != NoEntry && e.kind() < entryKindCount && e.state() != 0 && e.state() < entryStateCount && e.mark() < entryMarkCount &&
-		(storage == entryOmitted || e.valueLen() <= MaxEntryValue && (storage == 0 || storage == entryExternal && e.valueLen() > 0))
+	knownKind := e.kind() != NoEntry && e.kind() < entryKindCount
+	knownState := e.state() != 0 && e.state() < entryStateCount
+	if !knownKind || !knownState || e.mark() >= entryMarkCount {
+		return false
+	}
+
+	switch e[entryFlags] & (entryExternal | entryOmitted) {
+	case 0: // inline
+		return e.valueLen() <= MaxEntryValue
+	case entryExternal:
+		return e.valueLen() > 0 && e.valueLen() <= MaxEntryValue
+	case entryOmitted:
+		return true
+	}
+	return false // both flags are set
 }
 
 // The following functions change a task's journal, and the caller must have called touch for the
 // task. Each may move the journal in the arena.
 
 // journalOf returns a task's journal, or nil.
-func (m *Machine) journalOf(r *record) journal {
-	if r.flags&flagJournal == 0 {
+func (m *Machine) journalOf(rec *record) journal {
+	if rec.flags&flagJournal == 0 {
 		return nil
 	}
-	return m.coldOf(r).journal
+	return m.coldOf(rec).journal
 }
 
 // openJournal returns a task's journal, which it creates if necessary.
-func (m *Machine) openJournal(r *record) journal {
-	if r.flags&flagJournal == 0 {
-		c := m.coldOf(r)
-		c.journal = make(journal, journalHeader)
-		m.setCold(r, c)
-		r.flags |= flagJournal
+func (m *Machine) openJournal(rec *record) journal {
+	if rec.flags&flagJournal == 0 {
+		cold := m.coldOf(rec)
+		cold.journal = make(journal, journalHeader)
+		m.setCold(rec, cold)
+		rec.flags |= flagJournal
 	}
-	return m.journalOf(r)
+	return m.journalOf(rec)
 }
 
-// splice replaces n bytes at an offset of j, the task's journal, by the bytes in with, and returns
-// the new journal. Most changes fit in the existing arena item.
-func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journal {
-	old := m.coldBytes(r)
-	at := len(old) - len(j) + offset
-	size := len(old) + len(with) - n
+// splice replaces length bytes at an offset of the task's journal, and returns the new journal.
+func (m *Machine) splice(
+	rec *record, journal journal, offset, length int, replacement []byte,
+) journal {
+	old := m.coldBytes(rec)
+	journalStart := len(old) - len(journal) // the journal is the last of the cold fields
+	at := journalStart + offset
+	size := len(old) + len(replacement) - length
+
+	// The arena item starts with its length. Most changes keep the width of that prefix and the
+	// item's size class, and are made in place.
 	var frame [binary.MaxVarintLen64]byte
 	prefix := binary.PutUvarint(frame[:], uint64(len(old)))
-	if binary.PutUvarint(frame[:], uint64(size)) == prefix && classSize(classOf(prefix+size)) == m.arena.size(r.cold) {
-		item := m.arena.get(r.cold, m.arena.size(r.cold))
+	newPrefix := binary.PutUvarint(frame[:], uint64(size))
+	if newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(rec.cold) {
+		item := m.arena.get(rec.cold, m.arena.size(rec.cold))
 		copy(item, frame[:prefix])
-		if len(with) != n {
-			copy(item[prefix+at+len(with):], old[at+n:])
+		if len(replacement) != length {
+			copy(item[prefix+at+len(replacement):], old[at+length:])
 		}
-		copy(item[prefix+at:], with)
+		copy(item[prefix+at:], replacement)
 	} else {
 		spliced := make([]byte, 0, size)
 		spliced = append(spliced, old[:at]...)
-		spliced = append(spliced, with...)
-		spliced = append(spliced, old[at+n:]...)
-		m.setColdBytes(r, spliced)
+		spliced = append(spliced, replacement...)
+		spliced = append(spliced, old[at+length:]...)
+		m.setColdBytes(rec, spliced)
 	}
-	m.dirty.bytes += max(len(with)-n, 0)
-	return m.coldBytes(r)[len(old)-len(j):]
+
+	m.dirty.bytes += max(len(replacement)-length, 0)
+	return m.coldBytes(rec)[journalStart:]
 }
 
 // appendEntry adds a pending entry, and returns the journal and the entry's offset.
-func (m *Machine) appendEntry(r *record, kind EntryKind, name string, started Time, ref uint64, extension []byte) (journal, int) {
-	j := m.openJournal(r)
-	j.add(journalLast, 1)
-	j.add(journalCount, 1)
-	e := newEntry(kind, name, j.get(journalLast), started, ref)
+func (m *Machine) appendEntry(
+	rec *record, kind EntryKind, name string, started Time, ref uint64, extension []byte,
+) (journal, int) {
+	journal := m.openJournal(rec)
+	journal.add(journalLast, 1)
+	journal.add(journalCount, 1)
+
+	entry := newEntry(kind, name, journal.get(journalLast), started, ref)
 	if len(extension) > 0 {
-		e = e.extended(extension)
+		entry = entry.extended(extension)
 	}
-	return m.splice(r, j, len(j), 0, e), len(j)
+	offset := len(journal)
+	return m.splice(rec, journal, offset, 0, entry), offset
 }
 
 // setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is
 // omitted, except a race's.
-func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, ended Time, value []byte) journal {
-	old := j.at(offset)
-	m.dropValue(r, j, old)
-	var storage byte
+func (m *Machine) setEntry(
+	rec *record, journal journal, offset int, state EntryState, ended Time, value []byte,
+) journal {
+	old := journal.at(offset)
+	m.dropValue(rec, journal, old)
+
+	overLimit := int(journal.get(journalValueBytes))+len(value) > m.bounds.journalValueBytes
+	var storage byte // 0 for an inline value
 	switch {
 	case len(value) == 0:
-	case len(value) > MaxEntryValue || int(j.get(journalValueBytes))+len(value) > m.bounds.journalValueBytes && old.kind() != EntryRace:
+		// An empty value is always inline.
+	case len(value) > MaxEntryValue || overLimit && old.kind() != EntryRace:
 		storage = entryOmitted
-	case len(value) > maxInlineValue || len(j) >= maxInlineJournal:
+	case len(value) > maxInlineValue || len(journal) >= maxInlineJournal:
 		storage = entryExternal
-		m.putValue(valueKey{r.id, old.origin()}, value)
+		m.putValue(valueKey{rec.id, old.origin()}, value)
 	}
-	e := old.with(state, ended, value, storage)
-	j.add(journalValueBytes, e.storedBytes())
-	return m.splice(r, j, offset, len(old), e)
+
+	entry := old.with(state, ended, value, storage)
+	journal.add(journalValueBytes, entry.storedBytes())
+	return m.splice(rec, journal, offset, len(old), entry)
 }
 
 // dropValue releases the value of an entry that is about to be replaced or removed, and updates the
 // journal's size.
-func (m *Machine) dropValue(r *record, j journal, e entry) {
-	j.add(journalValueBytes, -e.storedBytes())
-	if e.has(entryExternal) {
-		m.deleteValue(valueKey{r.id, e.origin()})
+func (m *Machine) dropValue(rec *record, journal journal, entry entry) {
+	journal.add(journalValueBytes, -entry.storedBytes())
+	if entry.has(entryExternal) {
+		m.deleteValue(valueKey{rec.id, entry.origin()})
 	}
 }
 
 // removeEntries removes the entries for which remove returns true. None of them may be awaited.
-func (m *Machine) removeEntries(r *record, remove func(entry) bool) {
-	j := m.journalOf(r)
-	first := 0
+func (m *Machine) removeEntries(rec *record, remove func(entry) bool) {
+	journal := m.journalOf(rec)
+	first := 0      // the offset of the first removed entry, or 0
 	var kept []byte // the retained entries that follow the first removed one
-	for offset, e := range j.all() {
+	for offset, entry := range journal.all() {
 		switch {
-		case remove(e):
-			m.dropValue(r, j, e)
-			j.add(journalCount, -1)
+		case remove(entry):
+			m.dropValue(rec, journal, entry)
+			journal.add(journalCount, -1)
 			if first == 0 {
 				first = offset
 			}
 		case first != 0:
-			kept = append(kept, e...)
+			kept = append(kept, entry...)
 		}
 	}
+
 	if first != 0 {
-		m.splice(r, j, first, len(j)-first, kept)
+		m.splice(rec, journal, first, len(journal)-first, kept)
 	}
 }
 
 // journalUsage holds the quantities that the limits of a journal apply to.
 type journalUsage struct {
 	entries, bytes, values int
-	last                   uint32
+	last                   uint32 // the highest number that was assigned
 }
 
 func (j journal) usage() journalUsage {
-	return journalUsage{int(j.get(journalCount)), len(j), int(j.get(journalValueBytes)), j.get(journalLast)}
+	return journalUsage{
+		entries: int(j.get(journalCount)),
+		bytes:   len(j),
+		values:  int(j.get(journalValueBytes)),
+		last:    j.get(journalLast),
+	}
 }
 
 func (u *journalUsage) remove(e entry) {
@@ -489,15 +584,19 @@ func (u *journalUsage) remove(e entry) {
 }
 
 // admits reports whether one more entry fits in the journal.
-func (u journalUsage) admits(b *bounds, name string, value []byte) bool {
-	return u.fits(b, entryHeader+len(name), len(value))
+func (u journalUsage) admits(limits *bounds, name string, value []byte) bool {
+	return u.fits(limits, entryHeader+len(name), len(value))
 }
 
 // fits is admits for an entry of a given size without its value.
-func (u journalUsage) fits(b *bounds, size, value int) bool {
-	return u.entries < b.journalEntries && u.bytes+size <= maxJournalBytes && u.values+value <= b.journalValueBytes && u.last < math.MaxUint32
+func (u journalUsage) fits(limits *bounds, size, valueSize int) bool {
+	return u.entries < limits.journalEntries &&
+		u.bytes+size <= maxJournalBytes &&
+		u.values+valueSize <= limits.journalValueBytes &&
+		u.last < math.MaxUint32
 }
 
+// validEntry reports whether a name and a value are within the limits of one entry.
 func validEntry(name string, value []byte) bool {
 	return name != "" && len(name) <= MaxEntryName && len(value) <= MaxEntryValue
 }

@@ -16,9 +16,14 @@ const MaxStepAttempt = 1<<(64-refAttemptShift) - 1
 // refAttemptShift is the position of the attempt's number in the ref of a failed step.
 const refAttemptShift = 33
 
-// failureRef returns the ref of a failed step.
+// failureRef returns the ref of a failed step. From the lowest bit, it has 32 bits for the size of
+// the error's detail, the bit refRun, and the number of the attempt.
 func failureRef(detailLen uint32, run bool, attempt uint32) uint64 {
-	return uint64(detailLen) | uint64(b2i(run))*refRun | uint64(attempt)<<refAttemptShift
+	ref := uint64(detailLen)
+	if run {
+		ref |= refRun
+	}
+	return ref | uint64(attempt)<<refAttemptShift
 }
 
 // attempt returns the number of the failed attempt of a step that waits for its retry, or 0.
@@ -31,7 +36,10 @@ func (e entry) attempt() uint32 {
 
 // Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is at the start
 // of the error.
-const attemptStart, attemptEnd = "attempt ", " failed: "
+const (
+	attemptStart = "attempt "
+	attemptEnd   = " failed: "
+)
 
 // AttemptPrefix returns the start of an error from which workers before 0.6.0 read the number of a
 // step's attempt.
@@ -42,34 +50,44 @@ func AttemptPrefix(attempt uint32) string {
 // CutAttemptPrefix returns the attempt number in the prefix of text, and the rest of text. If there
 // is no valid prefix, or nothing follows it, it returns 0 and the whole text.
 func CutAttemptPrefix(text string) (attempt uint32, rest string) {
-	number, _, _ := strings.Cut(strings.TrimPrefix(text, attemptStart), attemptEnd)
-	n, _ := strconv.ParseUint(number, 10, 32)
-	if rest, ok := strings.CutPrefix(text, AttemptPrefix(uint32(n))); ok && rest != "" && n > 0 && n <= MaxStepAttempt {
-		return uint32(n), rest
+	digits, _, _ := strings.Cut(strings.TrimPrefix(text, attemptStart), attemptEnd)
+	number, _ := strconv.ParseUint(digits, 10, 32)
+
+	// Comparing the text with the prefix for that number rejects every malformed prefix.
+	rest, ok := strings.CutPrefix(text, AttemptPrefix(uint32(number)))
+	if !ok || rest == "" || number == 0 || number > MaxStepAttempt {
+		return 0, text
 	}
-	return 0, text
+	return uint32(number), rest
 }
 
-// recordStepAttempt adds the failed attempt that w has written to the task's errors and to the counts.
-func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
-	m.breakers.noteFailure(m, r, w.Attempt == 1, string(w.Value))
-	c := m.coldOf(r)
-	c.addError(AttemptError{
-		At: m.now, Attempt: m.tasks.extra(r).attempt, Cause: CauseFailed, Message: string(w.Value), Worker: m.sessions.all[r.owner].worker,
-		Step: w.Name, StepAttempt: w.Attempt,
+// recordStepAttempt adds the failed attempt in a write to the task's errors and to the counts.
+func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite) {
+	m.breakers.noteFailure(m, rec, write.Attempt == 1, string(write.Value))
+
+	cold := m.coldOf(rec)
+	cold.addError(AttemptError{
+		At:          m.now,
+		Attempt:     m.tasks.extra(rec).attempt,
+		Cause:       CauseFailed,
+		Message:     string(write.Value),
+		Worker:      m.sessions.all[rec.owner].worker,
+		Step:        write.Name,
+		StepAttempt: write.Attempt,
 	})
-	m.detailOf(r).trim(&c)
-	if !w.DelayRequested {
-		m.extendStreak(r, &c)
+	m.detailOf(rec).trim(&cold)
+	if !write.DelayRequested {
+		m.extendStreak(rec, &cold)
 	}
-	m.setCold(r, c)
-	m.noteReached(r, w.Name)
-	m.updateSummary(s, r, r.state)
-	m.countFailure(r)
-	m.failCanary(r, canaryAttemptFailed)
-	m.countQueueFailure(r)
-	m.tallyStepFailure(r)
-	m.touchQueue(m.queueOf(r))
+	m.setCold(rec, cold)
+
+	m.noteReached(rec, write.Name)
+	m.updateSummary(slot, rec, rec.state)
+	m.countFailure(rec)
+	m.failCanary(rec, canaryAttemptFailed)
+	m.countQueueFailure(rec)
+	m.tallyStepFailure(rec)
+	m.touchQueue(m.queueOf(rec))
 }
 
 // retriedStep identifies the last failed attempt of a step. The zero value means that there is none.
@@ -81,9 +99,9 @@ type retriedStep struct {
 
 // lastRetried returns the step that failed last, of those whose attempts are numbered.
 func lastRetried(retries []stepRetry) retriedStep {
-	for _, r := range slices.Backward(retries) {
-		if e := r.step; e.attempt() != 0 {
-			return retriedStep{string(e.name()), e.attempt(), e.ended()}
+	for _, retry := range slices.Backward(retries) {
+		if step := retry.step; step.attempt() != 0 {
+			return retriedStep{name: string(step.name()), attempt: step.attempt(), at: step.ended()}
 		}
 	}
 	return retriedStep{}
@@ -97,12 +115,19 @@ func (t *Task) FailingStep() (AttemptError, bool) {
 	if step.attempt == 0 || t.State.Finished() || t.State == DeadLetter {
 		return AttemptError{}, false
 	}
+
 	for _, e := range slices.Backward(t.Errors) {
 		if e.Step == step.name && e.StepAttempt == step.attempt {
 			return e, true
 		}
 	}
-	return AttemptError{At: step.at, Attempt: t.Attempt, Cause: CauseFailed, Step: step.name, StepAttempt: step.attempt}, true
+	return AttemptError{
+		At:          step.at,
+		Attempt:     t.Attempt,
+		Cause:       CauseFailed,
+		Step:        step.name,
+		StepAttempt: step.attempt,
+	}, true
 }
 
 func (e AttemptError) ofStep() bool { return e.Step != "" }

@@ -44,8 +44,9 @@ func (e entry) isBackoff() bool {
 
 // backoffOf returns the backoff of a step, or nil.
 func (j journal) backoffOf(step string) entry {
-	if _, e := j.named(EntrySleep, step+protocol.RetrySuffix); e != nil && e.isBackoff() {
-		return e
+	_, sleep := j.named(EntrySleep, step+protocol.RetrySuffix)
+	if sleep != nil && sleep.isBackoff() {
+		return sleep
 	}
 	return nil
 }
@@ -53,8 +54,8 @@ func (j journal) backoffOf(step string) entry {
 // retrying returns the names of the steps that have a backoff. The failure of any other step is final.
 func (j journal) retrying() map[string]bool {
 	names := map[string]bool{}
-	for _, e := range j.all() {
-		if name, ok := e.delayedStep(); ok {
+	for _, entry := range j.all() {
+		if name, ok := entry.delayedStep(); ok {
 			names[string(name)] = true
 		}
 	}
@@ -68,17 +69,19 @@ type stepRetry struct{ step, backoff entry }
 // alias the journal.
 func (j journal) retries() (retries []stepRetry) {
 	backoffs := map[string]entry{}
-	for _, e := range j.all() {
-		if name, ok := e.delayedStep(); ok && e.state() != EntryCancelled {
-			backoffs[string(name)] = e
+	for _, entry := range j.all() {
+		if name, ok := entry.delayedStep(); ok && entry.state() != EntryCancelled {
+			backoffs[string(name)] = entry
 		}
 	}
 	if len(backoffs) == 0 {
 		return nil
 	}
-	for _, e := range j.all() {
-		if backoff := backoffs[string(e.name())]; backoff != nil && e.kind() == EntryStep && e.state() == EntryFailed {
-			retries = append(retries, stepRetry{e, backoff})
+
+	for _, entry := range j.all() {
+		backoff := backoffs[string(entry.name())]
+		if backoff != nil && entry.kind() == EntryStep && entry.state() == EntryFailed {
+			retries = append(retries, stepRetry{step: entry, backoff: backoff})
 		}
 	}
 	return retries
@@ -91,68 +94,77 @@ func (c *cold) activeRetries() []stepRetry {
 	if len(retries) == 0 {
 		return nil
 	}
+
 	missed, _ := c.stepState().missed.decode()
-	return slices.DeleteFunc(retries, func(r stepRetry) bool { return slices.Contains(missed, string(r.step.name())) })
+	return slices.DeleteFunc(retries, func(retry stepRetry) bool {
+		return slices.Contains(missed, string(retry.step.name()))
+	})
 }
 
-func (m *Machine) activeRetries(r *record) []stepRetry {
-	if r.flags&flagJournal == 0 {
+func (m *Machine) activeRetries(rec *record) []stepRetry {
+	if rec.flags&flagJournal == 0 {
 		return nil
 	}
-	c := m.coldOf(r)
-	return c.activeRetries()
+	cold := m.coldOf(rec)
+	return cold.activeRetries()
 }
 
 // nextRetry returns when the earliest backoff that a suspended task waits for ends, or 0.
 func nextRetry(retries []stepRetry) (at Time) {
-	for _, r := range retries {
-		if d := r.backoff.deadline(); r.backoff.has(entryAwaited) && (at == 0 || d < at) {
-			at = d
+	for _, retry := range retries {
+		deadline := retry.backoff.deadline()
+		if retry.backoff.has(entryAwaited) && (at == 0 || deadline < at) {
+			at = deadline
 		}
 	}
 	return at
 }
 
+// Retry implements Command.
+
 func (*Retry) opcode() opcode    { return opRetry }
 func (c *Retry) level() uint32   { return keepLevel(c.KeepDependencies) }
 func (*Retry) creates() creation { return creation{} }
 
-func (c *Retry) needs(w *needWalk) {
+func (c *Retry) needs(walk *needWalk) {
 	for _, id := range c.IDs {
-		w.change(&Correct{ID: id, Retry: true})
+		walk.change(&Correct{ID: id, Retry: true})
 	}
 }
 
 func (c *Retry) apply(m *Machine) Result {
-	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code {
-		if c.KeepDependencies && m.hasFailedParent(r.id) {
+	return m.applyToTasks(c.IDs, None, func(slot slot, rec *record) Code {
+		if c.KeepDependencies && m.hasFailedParent(rec.id) {
 			return DependencyFailed
 		}
-		return m.retryNow(s, r)
+		return m.retryNow(slot, rec)
 	})
 }
 
 // retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps
 // and waits continue: the handler suspends on them again after it has run the steps.
-func (m *Machine) retryNow(s slot, r *record) Code {
-	waitsForParents := r.state == Blocked && !m.isSuspended(r)
-	if r.state == Running || waitsForParents || !m.retriesStep(r) {
-		return m.retry(s, r)
+func (m *Machine) retryNow(slot slot, rec *record) Code {
+	waitsForParents := rec.state == Blocked && !m.isSuspended(rec)
+	if rec.state == Running || waitsForParents || !m.retriesStep(rec) {
+		return m.retry(slot, rec)
 	}
-	m.touch(s, r)
-	for _, retry := range m.journalOf(r).retries() {
-		if e := retry.backoff; e.state() == EntryPending {
-			e.setRef(uint64(min(e.deadline(), m.now)))
+
+	// Move the deadlines of the backoffs to the present, so that expireEntries ends them.
+	m.touch(slot, rec)
+	for _, retry := range m.journalOf(rec).retries() {
+		if backoff := retry.backoff; backoff.state() == EntryPending {
+			backoff.setRef(uint64(min(backoff.deadline(), m.now)))
 		}
 	}
-	m.expireEntries(s, r)
-	if m.isSuspended(r) {
-		m.toPending(s, r)
+	m.expireEntries(slot, rec)
+
+	if m.isSuspended(rec) {
+		m.toPending(slot, rec)
 	}
-	return m.retry(s, r)
+	return m.retry(slot, rec)
 }
 
 // retriesStep reports whether a task has a step that retryNow would run.
-func (m *Machine) retriesStep(r *record) bool {
-	return m.level >= LevelStepRepairs && len(m.activeRetries(r)) > 0
+func (m *Machine) retriesStep(rec *record) bool {
+	return m.level >= LevelStepRepairs && len(m.activeRetries(rec)) > 0
 }

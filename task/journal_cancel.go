@@ -5,8 +5,17 @@ import (
 	"slices"
 )
 
-// A graceful cancellation is delivered once, as interrupted entries in the journal. The handler
-// then has until the deadline to compensate.
+// A graceful cancellation lets a handler compensate for its work before the task ends. It has three
+// stages:
+//
+//  1. It is requested with a deadline (requestCancellation).
+//  2. It is delivered once, as interrupted entries in the journal: the waits of the task
+//     (interrupt), or the step that the worker writes next (interruptsStep).
+//  3. The task is cancelled when its handler completes (endCompensated), or when the deadline
+//     passes (cancelAlarm).
+//
+// A task that has nothing to compensate is cancelled at once. The state of a cancellation is part
+// of stepState (journal_state.go).
 
 // Cancellation is the state of a graceful cancellation.
 type Cancellation struct {
@@ -21,7 +30,10 @@ type Cancellation struct {
 func (c Cancellation) requested() bool { return c.Reason != NoReason && c.Delivered == 0 }
 
 func (c Cancellation) valid() bool {
-	return c == Cancellation{} || c.At >= 0 && (c.Reason == ReasonCancelled || c.Reason == ReasonParentCancelled)
+	if c == (Cancellation{}) {
+		return true
+	}
+	return c.At >= 0 && (c.Reason == ReasonCancelled || c.Reason == ReasonParentCancelled)
 }
 
 func (c Cancellation) append(b []byte) []byte {
@@ -38,7 +50,10 @@ func (r *reader) cancellation() Cancellation {
 	}
 }
 
+// deliveryPoint returns the value of Cancellation.Delivered for a delivery after the current entries.
 func (j journal) deliveryPoint() uint32 { return min(j.get(journalLast), math.MaxUint32-1) + 1 }
+
+// Cancel implements Command.
 
 func (*Cancel) opcode() opcode    { return opCancel }
 func (*Cancel) creates() creation { return creation{} }
@@ -55,237 +70,291 @@ func (c *Cancel) apply(m *Machine) Result {
 	if c.Grace <= 0 || m.level < LevelStepRules {
 		return m.applyToTasks(c.IDs, Cancelled, m.cancel)
 	}
-	return m.applyToTasks(c.IDs, Cancelled, func(s slot, r *record) Code {
-		if r.state == DeadLetter && m.stepStateOf(r).cancel.Delivered != 0 {
-			return OK // a repeated request must not remove a failed compensation from the dead letters
+
+	return m.applyToTasks(c.IDs, Cancelled, func(slot slot, rec *record) Code {
+		// A repeated request must not remove a failed compensation from the dead letters.
+		if rec.state == DeadLetter && m.stepStateOf(rec).cancel.Delivered != 0 {
+			return OK
 		}
-		m.requestCancellation(s, r, ReasonCancelled, after(m.now, c.Grace))
-		m.offerCancellation(s, r)
+		m.requestCancellation(slot, rec, ReasonCancelled, after(m.now, c.Grace))
+		m.offerCancellation(slot, rec)
 		return OK
 	})
 }
 
 // requestCancellation records a graceful cancellation. A second request can only bring the deadline
 // forward.
-func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
-	st := m.stepStateOf(r)
-	x := m.tasks.extra(r)
-	mayHaveWorked := m.inProgress(r) || m.mayHaveUnrecordedStep(r)
-	if r.state == DeadLetter || !mayHaveWorked || st.cancel.At != 0 && st.cancel.At <= at {
+func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadline Time) {
+	steps := m.stepStateOf(rec)
+	extra := m.tasks.extra(rec)
+	mayHaveWorked := m.inProgress(rec) || m.mayHaveUnrecordedStep(rec)
+	endsSooner := steps.cancel.At != 0 && steps.cancel.At <= deadline
+	if rec.state == DeadLetter || !mayHaveWorked || endsSooner {
 		return
 	}
-	m.touch(s, r)
-	if r.state == Running && st.cancel.Reason == NoReason && m.level >= LevelRun {
-		st.unaware = x.token
-		m.effects.Cancelling = append(m.effects.Cancelling, StopRequest{m.sessions.all[r.owner].id, LeaseRef{ID: r.id, Token: x.token}})
+
+	m.touch(slot, rec)
+	if rec.state == Running && steps.cancel.Reason == NoReason && m.level >= LevelRun {
+		steps.unaware = extra.token
+		m.effects.Cancelling = append(m.effects.Cancelling, StopRequest{
+			Session: m.sessions.all[rec.owner].id,
+			Lease:   LeaseRef{ID: rec.id, Token: extra.token},
+		})
 	}
-	st.cancel.Reason, st.cancel.At = first(st.cancel.Reason, why), at
-	m.setStepState(r, &st)
-	m.armCancellation(r.id, st.cancel)
-	m.dropGiveUp(s, r)
+
+	steps.cancel.Reason = first(steps.cancel.Reason, why)
+	steps.cancel.At = deadline
+	m.setStepState(rec, &steps)
+	m.armCancellation(rec.id, steps.cancel)
+	m.dropGiveUp(slot, rec)
 }
 
 // mayHaveUnrecordedStep reports whether a graceful cancellation assumes that the task has started a
 // step, although its journal is empty.
-func (m *Machine) mayHaveUnrecordedStep(r *record) bool {
+func (m *Machine) mayHaveUnrecordedStep(rec *record) bool {
 	if m.level >= LevelKnownSteps {
-		return m.stepStateOf(r).usedSteps
+		return m.stepStateOf(rec).usedSteps
 	}
-	return m.level >= LevelRun && m.tasks.extra(r).started != 0
+	return m.level >= LevelRun && m.tasks.extra(rec).started != 0
 }
 
 // noteSteps remembers that an attempt has started a step, unless the journal shows that.
-func (m *Machine) noteSteps(s slot, r *record) {
-	if st := m.stepStateOf(r); m.level >= LevelKnownSteps && !st.usedSteps && m.journalOf(r).time(journalWrittenAt) == 0 {
-		m.touch(s, r)
-		st.usedSteps = true
-		m.setStepState(r, &st)
+func (m *Machine) noteSteps(slot slot, rec *record) {
+	steps := m.stepStateOf(rec)
+	if m.level < LevelKnownSteps || steps.usedSteps {
+		return
 	}
+	if m.journalOf(rec).time(journalWrittenAt) != 0 {
+		return
+	}
+
+	m.touch(slot, rec)
+	steps.usedSteps = true
+	m.setStepState(rec, &steps)
 }
 
 // Cancelling returns a session's leases whose graceful cancellations wait to be delivered.
 func (m *Machine) Cancelling(session uint64) []LeaseRef {
-	return m.leasesWhere(session, func(r *record) bool { return m.level >= LevelRun && m.stepStateOf(r).cancel.requested() })
+	return m.leasesWhere(session, func(rec *record) bool {
+		return m.level >= LevelRun && m.stepStateOf(rec).cancel.requested()
+	})
 }
 
-func (m *Machine) armCancellation(id ID, c Cancellation) {
-	if c.At != 0 {
-		m.alarms.push(alarm{at: c.At, kind: alarmCancel, id: uint64(id)})
+// armCancellation sets the alarm for the deadline of a cancellation, if it has one.
+func (m *Machine) armCancellation(id ID, cancel Cancellation) {
+	if cancel.At != 0 {
+		m.alarms.push(alarm{at: cancel.At, kind: alarmCancel, id: uint64(id)})
 	}
 }
 
 // offerCancellation lets a task act on its graceful cancellation as soon as possible. A task that
 // has no graceful cancellation, or is a dead letter, is cancelled at once.
-func (m *Machine) offerCancellation(s slot, r *record) {
-	if !m.windDown(s, r) {
-		_ = m.cancel(s, r) // cannot fail for a live task
+func (m *Machine) offerCancellation(slot slot, rec *record) {
+	if !m.windDown(slot, rec) {
+		_ = m.cancel(slot, rec) // cannot fail for a live task
 	}
 }
 
 // windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns
 // false if the task is not being cancelled gracefully.
-func (m *Machine) windDown(s slot, r *record) bool {
-	st := m.stepStateOf(r)
+func (m *Machine) windDown(slot slot, rec *record) bool {
+	steps := m.stepStateOf(rec)
 	switch {
-	case st.cancel.At == 0 || r.state == DeadLetter:
+	case steps.cancel.At == 0 || rec.state == DeadLetter:
 		return false
-	case !st.cancel.requested(), st.shielded && m.isSuspended(r):
-	case m.isSuspended(r):
+
+	case !steps.cancel.requested(), steps.shielded && m.isSuspended(rec):
+		// The cancellation has been delivered, or must not interrupt this suspension.
+
+	case m.isSuspended(rec):
 		var numbers []uint32
-		for e := range m.journalOf(r).watched() {
+		for e := range m.journalOf(rec).watched() {
 			numbers = append(numbers, e.number())
 		}
-		numbers = m.journalOf(r).interruptible(numbers)
+		numbers = m.journalOf(rec).interruptible(numbers)
 		if len(numbers) > 0 {
-			m.toPending(s, r)
-			m.interrupt(s, r, numbers)
+			m.toPending(slot, rec)
+			m.interrupt(slot, rec, numbers)
 		}
-	case r.state == Scheduled:
-		m.toPending(s, r)
+
+	case rec.state == Scheduled:
+		m.toPending(slot, rec)
 	}
 	return true
 }
 
-func (m *Machine) setShielded(r *record, shielded bool) {
-	if st := m.stepStateOf(r); st.shielded != shielded && m.level >= LevelStepRules {
-		st.shielded = shielded
-		m.setStepState(r, &st)
+func (m *Machine) setShielded(rec *record, shielded bool) {
+	if steps := m.stepStateOf(rec); steps.shielded != shielded && m.level >= LevelStepRules {
+		steps.shielded = shielded
+		m.setStepState(rec, &steps)
 	}
 }
 
 // mayBeCompensating reports whether the handler's next steps may be its reaction to a failure.
 // Interrupting such a step would skip the compensation. The reaction counts as over once the
-// handler has saved a checkpoint, or has begun and completed a sleep or a wait for a signal. The
-// function ignores failures that were written with JournalWrite.Run, and the entries in the sorted
-// list ignored. If run is set, the next step has Run, and failed children and timeouts are ignored
-// too.
+// handler has saved a checkpoint, or has begun and completed a sleep or a wait for a signal.
+//
+// The function ignores failures that were written with JournalWrite.Run, and the entries in the
+// sorted list ignored. If run is set, the next step has Run, and failed children and timeouts are
+// ignored too.
 func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
+	// Find the latest point that ends a reaction, as a position and as a time.
 	var reached uint32
 	var started Time
-	for _, e := range j.all() {
-		if k := e.kind(); (k == EntryCheckpoint || k == EntrySleep || k == EntrySignal) && e.position() != 0 && e.isProgress(e.state()) {
-			reached, started = max(reached, e.lastReached()), max(started, e.started())
+	for _, entry := range j.all() {
+		kind := entry.kind()
+		endsReaction := kind == EntryCheckpoint || kind == EntrySleep || kind == EntrySignal
+		if endsReaction && entry.position() != 0 && entry.isProgress(entry.state()) {
+			reached = max(reached, entry.lastReached())
+			started = max(started, entry.started())
 		}
 	}
+
+	// Look for a final failure after that point.
 	retrying := j.retrying()
-	for _, e := range j.all() {
+	for _, entry := range j.all() {
+		if !entry.failed() || contains(ignored, entry.number()) || entry.failedInRun() {
+			continue
+		}
 		switch {
-		case !e.failed() || contains(ignored, e.number()) || e.failedInRun():
-		case e.kind() != EntryStep: // a wait gets its number before it fails, so compare times instead
-			if e.ended() >= started && !run {
+		case entry.kind() != EntryStep:
+			// A wait gets its number before it fails, so compare times instead.
+			if entry.ended() >= started && !run {
 				return true
 			}
-		case e.number() > reached && !retrying[string(e.name())]:
+		case entry.number() > reached && !retrying[string(entry.name())]:
 			return true
 		}
 	}
 	return false
 }
 
-// interruptsStep reports whether a cancellation is to be delivered in place of the step that c writes.
-func (m *Machine) interruptsStep(r *record, c *change) bool {
-	cancel := m.stepStateOf(r).cancel
-	return c.Stopped && cancel.Reason != NoReason || cancel.requested() && !m.journalOf(r).mayBeCompensating(c.forget, c.Run)
+// interruptsStep reports whether a cancellation is to be delivered in place of the step that a
+// change writes.
+func (m *Machine) interruptsStep(rec *record, change *change) bool {
+	cancel := m.stepStateOf(rec).cancel
+	if change.Stopped && cancel.Reason != NoReason {
+		return true
+	}
+	return cancel.requested() && !m.journalOf(rec).mayBeCompensating(change.forget, change.Run)
 }
 
 // interruptible returns the numbers of the given pending entries that a cancellation may interrupt.
 // While the handler may be compensating, it omits the retry sleeps of the steps that must not be
 // interrupted.
 func (j journal) interruptible(numbers []uint32) []uint32 {
-	if !j.mayBeCompensating(nil, false) {
+	if !j.mayBeCompensating(nil, false /* run */) {
 		return numbers
 	}
+
 	slices.Sort(numbers)
-	all := j.mayBeCompensating(nil, true)
-	_, sleeps := j.retriedSteps(numbers, func(step entry) bool { return all || !step.failedInRun() })
+	protectAll := j.mayBeCompensating(nil, true /* run */)
+	isProtected := func(step entry) bool { return protectAll || !step.failedInRun() }
+	_, sleeps := j.retriedSteps(numbers, isProtected)
 	return slices.DeleteFunc(numbers, func(n uint32) bool { return contains(sleeps, n) })
 }
 
 // Interrupted returns the entries of a task from DecodeFinished to which its cancellation was
 // delivered, without their values.
 func (t *Task) Interrupted() []JournalEntry {
-	return t.journal.views(t.journal.numbers(func(e entry) bool { return e.mark() == markInterrupted }))
+	numbers := t.journal.numbers(func(e entry) bool { return e.mark() == markInterrupted })
+	return t.journal.views(numbers)
 }
 
 // interrupt delivers a requested cancellation to pending entries that are not awaited. If an entry
 // is a step's retry sleep, it removes the sleep and interrupts the step.
-func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
+func (m *Machine) interrupt(slot slot, rec *record, numbers []uint32) {
 	slices.Sort(numbers)
-	j, deadline := m.journalOf(r), m.stepStateOf(r).cancel.At
-	steps, sleeps := j.retriedSteps(numbers, func(entry) bool { return true })
-	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
-		if e := j.at(offset); contains(steps, e.number()) || contains(numbers, e.number()) && !contains(sleeps, e.number()) {
-			m.abandonGracefully(r, e, deadline)
-			j = m.setEntry(r, j, offset, EntryCancelled, m.now, nil)
-			j.at(offset).setMark(markInterrupted)
+	journal := m.journalOf(rec)
+	deadline := m.stepStateOf(rec).cancel.At
+	steps, sleeps := journal.retriedSteps(numbers, func(entry) bool { return true })
+
+	// The loop uses offsets instead of journal.all, because setEntry can resize the journal.
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		entry := journal.at(offset)
+		number := entry.number()
+		if contains(steps, number) || contains(numbers, number) && !contains(sleeps, number) {
+			m.abandonGracefully(rec, entry, deadline)
+			journal = m.setEntry(rec, journal, offset, EntryCancelled, m.now, nil)
+			journal.at(offset).setMark(markInterrupted)
 		}
 	}
-	m.removeEntries(r, func(e entry) bool { return contains(sleeps, e.number()) })
-	m.decideRaces(s, r)
-	m.noteDelivery(r)
+
+	m.removeEntries(rec, func(e entry) bool { return contains(sleeps, e.number()) })
+	m.decideRaces(slot, rec)
+	m.noteDelivery(rec)
 }
 
 // retriedSteps finds the failed steps that selects accepts and whose retry sleeps are in the list
 // sorted. It returns the sorted numbers of these steps and of their sleeps.
 func (j journal) retriedSteps(sorted []uint32, selects func(entry) bool) (steps, sleeps []uint32) {
-	waits := map[string]uint32{}
-	for _, e := range j.all() {
-		if name, ok := e.delayedStep(); ok && contains(sorted, e.number()) {
-			waits[string(name)] = e.number()
+	waits := map[string]uint32{} // the numbers of the retry sleeps, by the name of their step
+	for _, entry := range j.all() {
+		if name, ok := entry.delayedStep(); ok && contains(sorted, entry.number()) {
+			waits[string(name)] = entry.number()
 		}
 	}
-	for _, e := range j.all() {
-		if sleep := waits[string(e.name())]; sleep != 0 && e.kind() == EntryStep && e.state() == EntryFailed && selects(e) {
-			steps, sleeps = append(steps, e.number()), append(sleeps, sleep)
+
+	for _, entry := range j.all() {
+		sleep := waits[string(entry.name())]
+		isFailedStep := entry.kind() == EntryStep && entry.state() == EntryFailed
+		if sleep != 0 && isFailedStep && selects(entry) {
+			steps = append(steps, entry.number())
+			sleeps = append(sleeps, sleep)
 		}
 	}
 	slices.Sort(sleeps)
 	return steps, sleeps
 }
 
-func (m *Machine) noteDelivery(r *record) {
-	if st := m.stepStateOf(r); st.cancel.Delivered == 0 {
-		st.cancel.Delivered = m.journalOf(r).deliveryPoint()
-		m.setStepState(r, &st)
+// noteDelivery records that the cancellation has been delivered, unless that is recorded already.
+func (m *Machine) noteDelivery(rec *record) {
+	if steps := m.stepStateOf(rec); steps.cancel.Delivered == 0 {
+		steps.cancel.Delivered = m.journalOf(rec).deliveryPoint()
+		m.setStepState(rec, &steps)
 	}
 }
 
 // abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0
 // gives it no time.
-func (m *Machine) abandonGracefully(parent *record, e entry, deadline Time) {
-	if child := m.liveChild(parent, e); child != nil && deadline != 0 && e.state() == EntryPending {
+func (m *Machine) abandonGracefully(parent *record, entry entry, deadline Time) {
+	child := m.liveChild(parent, entry)
+	if child != nil && deadline != 0 && entry.state() == EntryPending {
 		m.requestCancellation(m.index.get(child.id), child, ReasonParentCancelled, deadline)
 	}
-	m.abandon(parent, e)
+	m.abandon(parent, entry)
 }
 
 // endCompensated ends a task whose handler has completed after its cancellation was delivered.
 // Children that are part of the compensation continue.
-func (m *Machine) endCompensated(s slot, r *record, c Cancellation) {
-	for _, e := range m.journalOf(r).all() {
-		if e.number() < c.Delivered {
-			m.abandonGracefully(r, e, c.At)
+func (m *Machine) endCompensated(slot slot, rec *record, cancel Cancellation) {
+	for _, entry := range m.journalOf(rec).all() {
+		if entry.number() < cancel.Delivered {
+			m.abandonGracefully(rec, entry, cancel.At)
 		}
 	}
-	m.touch(s, r)
-	st := m.stepStateOf(r)
-	st.compensated = true
-	m.setStepState(r, &st)
-	m.retire(s, r, Cancelled, c.Reason, nil)
+
+	m.touch(slot, rec)
+	steps := m.stepStateOf(rec)
+	steps.compensated = true
+	m.setStepState(rec, &steps)
+	m.retire(slot, rec, Cancelled, cancel.Reason, nil)
 }
 
 // CompensationUnfinished reports whether a task from DecodeFinished ended after its graceful
 // cancellation was delivered, but before its handler completed. The journal does not show how far
 // the compensation got, because a running step may have had its effect.
 func (t *Task) CompensationUnfinished() bool {
-	return t.State == Cancelled && t.Cancellation.Delivered != 0 && !decodeStepState(t.steps).compensated
+	return t.State == Cancelled && t.Cancellation.Delivered != 0 &&
+		!decodeStepState(t.steps).compensated
 }
 
 // nothingToCompensate returns the reason of a requested cancellation if the task has recorded no
 // work, and otherwise NoReason.
-func (m *Machine) nothingToCompensate(r *record) Reason {
-	if c := m.stepStateOf(r).cancel; c.requested() && m.journalOf(r).time(journalWrittenAt) == 0 {
-		return c.Reason
+func (m *Machine) nothingToCompensate(rec *record) Reason {
+	cancel := m.stepStateOf(rec).cancel
+	if cancel.requested() && m.journalOf(rec).time(journalWrittenAt) == 0 {
+		return cancel.Reason
 	}
 	return NoReason
 }
@@ -294,51 +363,57 @@ func (m *Machine) nothingToCompensate(r *record) Reason {
 // requested cancellation and no recorded work, and reports whether it did. If the attempt began
 // before the request, it may have had an effect that the handler can compensate, so the task runs
 // again unless the failure is final.
-func (m *Machine) cancelIfUncompensated(s slot, r *record, final bool) bool {
-	why := m.nothingToCompensate(r)
-	if why == NoReason || !final && m.stepStateOf(r).unaware == m.tasks.extra(r).token {
+func (m *Machine) cancelIfUncompensated(slot slot, rec *record, final bool) bool {
+	why := m.nothingToCompensate(rec)
+	if why == NoReason {
 		return false
 	}
-	m.toFinished(s, r, Cancelled, why, nil)
+	if !final && m.stepStateOf(rec).unaware == m.tasks.extra(rec).token {
+		return false
+	}
+
+	m.toFinished(slot, rec, Cancelled, why, nil)
 	return true
 }
 
 // delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a
 // requested cancellation.
-func (m *Machine) delayWithinGrace(r *record, d Duration) Duration {
-	if c := m.stepStateOf(r).cancel; c.requested() && c.At != 0 {
-		return min(d, max((c.At-m.now)/4, 1))
+func (m *Machine) delayWithinGrace(rec *record, delay Duration) Duration {
+	if cancel := m.stepStateOf(rec).cancel; cancel.requested() && cancel.At != 0 {
+		return min(delay, max((cancel.At-m.now)/4, 1))
 	}
-	return d
+	return delay
 }
 
 // dropPassedDeadline lets a retried dead letter finish its compensation.
-func (m *Machine) dropPassedDeadline(r *record) {
-	if st := m.stepStateOf(r); st.cancel.At != 0 && st.cancel.At <= m.now {
-		st.cancel.At = 0
-		m.setStepState(r, &st)
+func (m *Machine) dropPassedDeadline(rec *record) {
+	if steps := m.stepStateOf(rec); steps.cancel.At != 0 && steps.cancel.At <= m.now {
+		steps.cancel.At = 0
+		m.setStepState(rec, &steps)
 	}
 }
 
 // cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead
 // letter stays for an operator.
 func (m *Machine) cancelAlarm(id ID, firedAt Time) bool {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return false
 	}
-	r := m.tasks.at(s)
-	switch c := m.stepStateOf(r).cancel; {
-	case c.At == 0:
+
+	rec := m.tasks.at(slot)
+	cancel := m.stepStateOf(rec).cancel
+	switch {
+	case cancel.At == 0:
 		return false
-	case m.firedEarly(firedAt, c.At):
-		m.armCancellation(id, c)
+	case m.firedEarly(firedAt, cancel.At):
+		m.armCancellation(id, cancel)
 		return false
-	case r.state == DeadLetter:
+	case rec.state == DeadLetter:
 		return false
-	case r.state == Running:
-		m.revoke(r, RevokedCancelled)
+	case rec.state == Running:
+		m.revoke(rec, RevokedCancelled)
 	}
-	m.toFinished(s, r, Cancelled, ReasonGraceExpired, nil)
+	m.toFinished(slot, rec, Cancelled, ReasonGraceExpired, nil)
 	return true
 }

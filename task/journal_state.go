@@ -19,34 +19,44 @@ type stepState struct {
 	// keyPrefix starts the idempotency keys of the task's steps. If it is empty, the task's ID does.
 	// A rerun has the original's prefix, so that a service recognizes a repeated step.
 	keyPrefix string
+
 	// iterations tells the passes of a loop apart, whose steps have the same names but need different
 	// keys.
 	iterations iterationTable
+
 	// replaced has the key prefixes of the children that a repair removed, for the children that take
 	// their places.
 	replaced replacedChildren
+
 	// digests identifies recent messages, so that a duplicate is recognized after the first one's
 	// entry has been forgotten.
 	digests digestList
+
 	// cancel is the graceful cancellation, if any. Invariant: while cancel.At is set and the task is
 	// not a dead letter, it has an alarm.
 	cancel Cancellation
+
 	// baseline is the number of attempts before the last progress, which do not count towards the
 	// limit. For example, a task that allows 3 attempts and records a step in attempt 3 has the
 	// baseline 2, and may run until attempt 5.
 	baseline uint16
+
 	// undone means that a child failure that the current lease saw has been undone; see
 	// Machine.undoChildFailure. Invariant: it is set only while the task is running.
 	undone bool
+
 	// repeats means that a checkpoint has forgotten entries without changing its value. New entries
 	// may repeat the forgotten ones, so they are not progress until a checkpoint changes.
 	repeats bool
+
 	// shielded means that a graceful cancellation does not interrupt the last suspension. It has no
 	// meaning unless the task is suspended.
 	shielded bool
+
 	// compensated means that the handler has completed after the cancellation was delivered. Only a
 	// finished task has it.
 	compensated bool
+
 	// If the current run was started for messages, held is their number and heldUpTo is their highest
 	// origin. They show whether the run has received any of them; see Machine.keepForMessages.
 	held, heldUpTo uint32
@@ -110,7 +120,7 @@ func (st *stepState) append(b []byte) []byte {
 }
 
 func (r *reader) stepState() stepState {
-	st := stepState{
+	steps := stepState{
 		keyPrefix:   r.string(),
 		iterations:  r.bytes(),
 		replaced:    r.bytes(),
@@ -124,20 +134,21 @@ func (r *reader) stepState() stepState {
 		shielded:    r.bool(),
 		compensated: r.bool(),
 	}
+
 	if len(r.b) > 0 {
-		st.unaware = r.uint()
-		st.keptKey = r.bytes()
+		steps.unaware = r.uint()
+		steps.keptKey = r.bytes()
 	}
 	if len(r.b) > 0 {
-		st.usedSteps = r.bool()
+		steps.usedSteps = r.bool()
 	}
 	if len(r.b) > 0 {
-		st.missed = r.bytes()
+		steps.missed = r.bytes()
 	}
 	if len(r.b) > 0 {
-		st.onlyRepeatedSaves = r.bool()
+		steps.onlyRepeatedSaves = r.bool()
 	}
-	return st
+	return steps
 }
 
 // stepState decodes the field, which validStepState has accepted or the machine has encoded.
@@ -156,71 +167,90 @@ func validStepState(b []byte) bool {
 	if len(b) == 0 {
 		return true
 	}
+
 	r := reader{b: b}
-	st := r.stepState()
-	_, namesValid := st.missed.decode()
-	return r.done() == nil && namesValid && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0 &&
-		(len(st.keptKey) == 0 || len(st.keptKey) == len(uniqueKey{}))
+	steps := r.stepState()
+	_, namesValid := steps.missed.decode()
+	validKey := len(steps.keptKey) == 0 || len(steps.keptKey) == len(uniqueKey{})
+	return r.done() == nil && namesValid && validKey &&
+		steps.iterations.valid() &&
+		steps.replaced.valid() &&
+		len(steps.digests)%digestSize == 0
 }
 
-func (m *Machine) stepStateOf(r *record) stepState {
-	if r.cold == 0 || m.level < LevelStepRules {
+// stepStateOf returns a task's stepState. A change to it must be stored with setStepState.
+func (m *Machine) stepStateOf(rec *record) stepState {
+	if rec.cold == 0 || m.level < LevelStepRules {
 		return stepState{}
 	}
-	c := m.coldOf(r)
-	return c.stepState()
+	cold := m.coldOf(rec)
+	return cold.stepState()
 }
 
-// setStepState stores st. The caller must have called touch. The journal moves in the arena, but
-// its offsets stay valid.
-func (m *Machine) setStepState(r *record, st *stepState) {
-	c := m.coldOf(r)
-	encoded := st.append(nil)
+// setStepState stores a task's stepState. The caller must have called touch. The journal moves in
+// the arena, but its offsets stay valid.
+func (m *Machine) setStepState(rec *record, steps *stepState) {
+	cold := m.coldOf(rec)
+	encoded := steps.append(nil)
 	if bytes.Equal(encoded, emptyStepState) {
 		encoded = nil
 	}
-	if len(encoded) == len(c.steps) { // spares a copy of the journal
-		copy(c.steps, encoded)
+
+	// An encoding of the same length is overwritten in place, which avoids copying the journal.
+	if len(encoded) == len(cold.steps) {
+		copy(cold.steps, encoded)
 		return
 	}
-	c.steps = encoded
-	m.setCold(r, c)
+	cold.steps = encoded
+	m.setCold(rec, cold)
 }
 
 // noteProgress restarts the count of failures that max_attempts and the backoff use. The visible
 // attempt number keeps increasing. kind is that of the entry that has succeeded. While
 // stepState.repeats is set, only a signal counts as progress. Otherwise a loop that repeats the
 // same entries could fail forever.
-func (m *Machine) noteProgress(s slot, r *record, kind EntryKind) {
-	x := m.tasks.extra(r)
-	before := x.attempt
-	if r.state == Running {
+func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
+	extra := m.tasks.extra(rec)
+	before := extra.attempt // the attempts that have ended
+	if rec.state == Running {
 		before -= min(before, 1)
 	}
-	if m.level < LevelStepRules || x.failures == 0 && before == 0 || kind != EntrySignal && m.stepStateOf(r).repeats {
+
+	nothingToRestart := extra.failures == 0 && before == 0
+	if m.level < LevelStepRules || nothingToRestart {
 		return
 	}
-	m.setBaseline(r, before)
-	m.resetFailures(r)
-	m.updateSummary(s, r, r.state)
-}
-
-func (m *Machine) setRepeats(s slot, r *record, repeats bool) {
-	if st := m.stepStateOf(r); st.repeats != repeats && m.level >= LevelStepRules {
-		st.repeats = repeats
-		if repeats { // the forgotten entries were not progress, so the earlier attempts count again
-			x := m.tasks.extend(r)
-			x.failures, st.baseline = uint16(min(int(x.failures)+int(st.baseline), math.MaxUint16)), 0
-		}
-		m.setStepState(r, &st)
-		m.updateSummary(s, r, r.state)
+	if kind != EntrySignal && m.stepStateOf(rec).repeats {
+		return
 	}
+
+	m.setBaseline(rec, before)
+	m.resetFailures(rec)
+	m.updateSummary(slot, rec, rec.state)
 }
 
-func (m *Machine) setBaseline(r *record, attempts uint16) {
-	if st := m.stepStateOf(r); st.baseline != attempts {
-		st.baseline = attempts
-		m.setStepState(r, &st)
+// setRepeats records whether new entries may repeat forgotten ones; see stepState.repeats.
+func (m *Machine) setRepeats(slot slot, rec *record, repeats bool) {
+	steps := m.stepStateOf(rec)
+	if steps.repeats == repeats || m.level < LevelStepRules {
+		return
+	}
+
+	steps.repeats = repeats
+	if repeats {
+		// The forgotten entries were not progress, so the earlier attempts count again.
+		extra := m.tasks.extend(rec)
+		extra.failures = uint16(min(int(extra.failures)+int(steps.baseline), math.MaxUint16))
+		steps.baseline = 0
+	}
+	m.setStepState(rec, &steps)
+	m.updateSummary(slot, rec, rec.state)
+}
+
+func (m *Machine) setBaseline(rec *record, attempts uint16) {
+	if steps := m.stepStateOf(rec); steps.baseline != attempts {
+		steps.baseline = attempts
+		m.setStepState(rec, &steps)
 	}
 }
 
@@ -261,24 +291,30 @@ func (in *Inheritance) read(r *reader) {
 		r.fail()
 		return
 	}
+
 	in.Iterations = iterations.list()
 	in.Digests = digests.list()
 	in.Replaced = replaced.list()
 }
 
+// valid reports whether the inheritance is within the limits of a task's own stepState.
 func (in *Inheritance) valid() bool {
-	for _, i := range in.Iterations {
-		if len(i.Prefix) > MaxEntryName {
+	for _, iteration := range in.Iterations {
+		if len(iteration.Prefix) > MaxEntryName {
 			return false
 		}
 	}
-	for _, c := range in.Replaced {
-		if len(c.KeyPrefix) > MaxKeyPrefix {
+	for _, child := range in.Replaced {
+		if len(child.KeyPrefix) > MaxKeyPrefix {
 			return false
 		}
 	}
-	return len(in.KeyPrefix) <= MaxKeyPrefix && len(in.Iterations) <= MaxIterations && len(in.Digests) <= MaxMessages &&
-		len(in.Replaced) <= maxReplacedChildren && in.Cancel.valid()
+
+	return len(in.KeyPrefix) <= MaxKeyPrefix &&
+		len(in.Iterations) <= MaxIterations &&
+		len(in.Digests) <= MaxMessages &&
+		len(in.Replaced) <= maxReplacedChildren &&
+		in.Cancel.valid()
 }
 
 // Size approximates the encoded size. It is 0 for nil.
@@ -290,39 +326,49 @@ func (in *Inheritance) Size() int {
 }
 
 // inherit gives a task that is being created the state of its original, once its journal has been set.
-func (m *Machine) inherit(r *record, in *Inheritance) {
-	if in == nil || m.level < LevelStepRules {
+func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
+	if inheritance == nil || m.level < LevelStepRules {
 		return
 	}
-	st := stepState{
-		keyPrefix: in.KeyPrefix, iterations: newIterationTable(in.Iterations), digests: newDigestList(in.Digests),
-		replaced: newReplacedChildren(in.Replaced), cancel: in.Cancel,
+
+	steps := stepState{
+		keyPrefix:  inheritance.KeyPrefix,
+		iterations: newIterationTable(inheritance.Iterations),
+		digests:    newDigestList(inheritance.Digests),
+		replaced:   newReplacedChildren(inheritance.Replaced),
+		cancel:     inheritance.Cancel,
 	}
-	if st.cancel.Delivered != 0 {
-		st.cancel.Delivered = min(st.cancel.Delivered, m.openJournal(r).deliveryPoint())
+
+	if steps.cancel.Delivered != 0 {
+		steps.cancel.Delivered = min(steps.cancel.Delivered, m.openJournal(rec).deliveryPoint())
 	}
-	m.setStepState(r, &st)
-	m.armCancellation(r.id, st.cancel)
+	m.setStepState(rec, &steps)
+	m.armCancellation(rec.id, steps.cancel)
 }
 
 // describeSteps copies the fields that a view of a task shows. t.Reason must be set.
-func (t *Task) describeSteps(c *cold) {
-	st := c.stepState()
-	t.KeyPrefix = strings.Clone(st.keyPrefix)
-	t.AttemptBaseline = st.baseline
-	t.Cancellation = st.cancel
-	t.WaitingFor = nil
-	t.MissedSteps, _ = st.missed.decode()
-	t.retried, t.StepRetryAt = (retriedStep{}), 0
-	if len(c.errors) > 0 {
-		retries := c.activeRetries()
-		t.retried, t.StepRetryAt = lastRetried(retries), nextRetry(retries)
+func (t *Task) describeSteps(cold *cold) {
+	steps := cold.stepState()
+	t.KeyPrefix = strings.Clone(steps.keyPrefix)
+	t.AttemptBaseline = steps.baseline
+	t.Cancellation = steps.cancel
+	t.MissedSteps, _ = steps.missed.decode()
+
+	t.retried = retriedStep{}
+	t.StepRetryAt = 0
+	if len(cold.errors) > 0 {
+		retries := cold.activeRetries()
+		t.retried = lastRetried(retries)
+		t.StepRetryAt = nextRetry(retries)
 	}
+
 	if t.Journal.Total == 0 { // no reader will add a page
-		t.Journal.Iterations = st.iterations.list()
+		t.Journal.Iterations = steps.iterations.list()
 	}
+
+	t.WaitingFor = nil
 	if t.Reason == ReasonWaitingForSignal {
-		t.WaitingFor = c.journal.awaitedMailboxes()
+		t.WaitingFor = cold.journal.awaitedMailboxes()
 	}
 }
 
@@ -331,11 +377,11 @@ type digestList []byte
 
 const digestSize = 8
 
-func newDigestList(digests []uint64) (l digestList) {
-	for _, d := range digests {
-		l = binary.BigEndian.AppendUint64(l, d)
+func newDigestList(digests []uint64) (list digestList) {
+	for _, digest := range digests {
+		list = binary.BigEndian.AppendUint64(list, digest)
 	}
-	return l
+	return list
 }
 
 func (l digestList) list() (digests []uint64) {

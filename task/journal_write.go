@@ -5,118 +5,165 @@ import (
 	"slices"
 )
 
+// This file applies WriteJournal (journal_command.go), with which the holder of a lease adds
+// entries to its task's journal (journal.go).
+//
+// An entry is identified by its kind and name. A write that finds its entry returns it with the
+// code Existing, so a handler that runs again gets its earlier results, and a retried write adds
+// nothing. Only a checkpoint is overwritten.
+//
+// A refused write changes nothing, so createEntry has a fixed order: admitEntry makes the checks,
+// prepare confirms, cancels and removes other entries, addEntry appends the new one, and followUp
+// applies its consequences.
+
+// WriteJournal implements Command.
+
 func (*WriteJournal) opcode() opcode    { return opWriteJournal }
 func (*WriteJournal) creates() creation { return creation{} }
 
-func (c *WriteJournal) needs(w *needWalk) {
+func (c *WriteJournal) needs(walk *needWalk) {
 	for i := range c.Writes {
-		w.child(&c.Writes[i])
+		walk.child(&c.Writes[i])
 	}
 }
 
 func (c *WriteJournal) apply(m *Machine) Result {
-	res := Result{Items: make([]Item, len(c.Writes))}
+	result := Result{Items: make([]Item, len(c.Writes))}
 	if m.wantResults {
-		res.Written = make([]JournalEntry, len(c.Writes))
+		result.Written = make([]JournalEntry, len(c.Writes))
 		if m.level >= LevelStepRules {
-			res.Notes = make([]WriteNotes, len(c.Writes))
+			result.Notes = make([]WriteNotes, len(c.Writes))
 		}
 	}
+
 	for i := range c.Writes {
-		w, item := &c.Writes[i], &res.Items[i]
-		item.ID = w.ID
-		s := m.index.get(w.ID)
-		if s == 0 {
+		write := &c.Writes[i]
+		item := &result.Items[i]
+		item.ID = write.ID
+
+		slot := m.index.get(write.ID)
+		if slot == 0 {
 			item.Code = NotLive
 			continue
 		}
-		r := m.tasks.at(s)
-		item.State = r.state
-		if !m.heldUnder(r, w.Token) {
+		rec := m.tasks.at(slot)
+		item.State = rec.state
+		if !m.heldUnder(rec, write.Token) {
 			item.Code = StaleToken
 			continue
 		}
-		var e entry
-		e, item.Code = m.write(s, r, w)
-		if e != nil && (w.Kind == EntrySignal || w.Kind == EntryRace) {
-			m.journalOf(r).noteTold(e)
+
+		entry, code := m.write(slot, rec, write)
+		item.Code = code
+		if entry != nil && (write.Kind == EntrySignal || write.Kind == EntryRace) {
+			m.journalOf(rec).noteTold(entry)
 		}
-		if m.wantResults && e != nil {
-			res.Written[i] = m.written(r, e, w)
+
+		if m.wantResults && entry != nil {
+			result.Written[i] = m.written(rec, entry, write)
 		}
-		if res.Notes != nil {
-			res.Notes[i] = m.notes(r, e, w)
+		if result.Notes != nil {
+			result.Notes[i] = m.notes(rec, entry, write)
 		}
 	}
-	return res
+	return result
 }
 
 // change is a write together with what it finds in the journal.
 type change struct {
 	*JournalWrite
-	waits    []uint32 // sorted numbers of the entries that an interruption includes
-	forget   []uint32 // sorted numbers of the entries to remove
-	confirm  []entry  // valid until the journal changes
-	old      entry    // the entry with the same kind and name, unless it is forgotten; likewise
-	position uint32   // that the new entry inherits from the old one, or 0
-	changes  bool     // the write adds an entry or changes its value
+	waits  []uint32 // sorted numbers of the entries that an interruption includes
+	forget []uint32 // sorted numbers of the entries to remove
+
+	// These entries alias the journal, so they are valid only until it changes.
+	confirm []entry // the failures to confirm
+	old     entry   // the entry with the same kind and name, unless it is forgotten
+
+	position uint32 // the position that the new entry inherits from the old one, or 0
+	changes  bool   // the write adds an entry or changes its value
 }
 
 // write applies one write of the lease holder, and returns its entry.
-func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
-	if !w.valid() || w.UsesStepRules() && m.level < w.Level() {
+func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Code) {
+	if !write.valid() || write.UsesStepRules() && m.level < write.Level() {
 		return nil, Invalid
 	}
-	j := m.journalOf(r)
-	c := change{JournalWrite: w, forget: slices.Sorted(slices.Values(w.Forget))}
-	if w.Interrupt && m.level >= LevelRun {
-		alone := *w
-		alone.Cancel = nil
-		c.JournalWrite, c.waits = &alone, slices.Sorted(slices.Values(w.Cancel))
+
+	journal := m.journalOf(rec)
+	change := change{JournalWrite: write, forget: slices.Sorted(slices.Values(write.Forget))}
+	if write.Interrupt && m.level >= LevelRun {
+		// The entries in Cancel are interrupted along with the step, instead of being cancelled.
+		withoutCancel := *write
+		withoutCancel.Cancel = nil
+		change.JournalWrite = &withoutCancel
+		change.waits = slices.Sorted(slices.Values(write.Cancel))
 	}
-	var ok bool
-	if c.confirm, ok = j.toConfirm(w.Confirm); !ok {
+
+	confirm, ok := journal.toConfirm(write.Confirm)
+	if !ok {
 		return nil, JournalChanged
 	}
-	if w.Kind != NoEntry {
-		c.findOld(j)
+	change.confirm = confirm
+	if write.Kind != NoEntry {
+		change.findOld(journal)
 	}
+
 	switch {
-	case w.Interrupt && c.old == nil && !m.interruptsStep(r, &c):
-		m.prepare(s, r, &change{JournalWrite: &JournalWrite{}, confirm: c.confirm})
+	case write.Interrupt && change.old == nil && !m.interruptsStep(rec, &change):
+		// The cancellation is not delivered at this step, so no entry is added.
+		m.prepare(slot, rec, change.onlyConfirmations())
 		return nil, OK
-	case w.Kind == NoEntry:
-		m.prepare(s, r, &c)
+
+	case write.Kind == NoEntry:
+		m.prepare(slot, rec, &change)
 		return nil, OK
-	case c.old == nil || w.Kind == EntryCheckpoint && (w.Revision == 0 || w.Revision > c.old.ref()):
-		return m.createEntry(s, r, &c)
+
+	case change.old == nil || change.overwritesCheckpoint():
+		return m.createEntry(slot, rec, &change)
+
+	default:
+		m.prepare(slot, rec, &change)
+		return m.reachAgain(slot, rec, write), Existing
 	}
-	m.prepare(s, r, &c)
-	return m.reachAgain(s, r, w), Existing
+}
+
+// onlyConfirmations returns a change that confirms the same failures as c, and does nothing else.
+func (c *change) onlyConfirmations() *change {
+	return &change{JournalWrite: &JournalWrite{}, confirm: c.confirm}
+}
+
+// overwritesCheckpoint reports whether the write replaces c.old, which must not be nil; see
+// JournalWrite.Revision.
+func (c *change) overwritesCheckpoint() bool {
+	return c.Kind == EntryCheckpoint && (c.Revision == 0 || c.Revision > c.old.ref())
 }
 
 // findOld looks up the entry with the write's kind and name. An interruption replaces a failed step
 // that was going to run again.
-func (c *change) findOld(j journal) {
-	_, c.old = j.named(c.Kind, c.Name)
+func (c *change) findOld(journal journal) {
+	_, c.old = journal.named(c.Kind, c.Name)
 	if c.old == nil {
 		return
 	}
+
 	if c.Kind != EntrySignal && c.Kind != EntryChild {
 		c.position = c.old.position()
 	}
+
 	if c.Interrupt && c.old.state() == EntryFailed {
-		if sleep := j.backoffOf(c.Name); sleep != nil {
+		if sleep := journal.backoffOf(c.Name); sleep != nil {
 			c.alsoForget(sleep, c.old)
 		} else if c.old.has(entryReopened) {
 			c.alsoForget(c.old)
 		}
 	}
+
 	if contains(c.forget, c.old.number()) {
 		c.old = nil
 	}
 }
 
+// alsoForget adds entries to those that the write removes.
 func (c *change) alsoForget(entries ...entry) {
 	for _, e := range entries {
 		c.forget = append(c.forget, e.number())
@@ -126,136 +173,169 @@ func (c *change) alsoForget(entries ...entry) {
 
 // reachAgain returns the current state of an entry that a write found, and gives an early signal
 // its position.
-func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
-	m.expireEntries(s, r)
-	j := m.journalOf(r)
-	offset, e := j.named(w.Kind, w.Name)
-	if e != nil && e.position() == 0 && j.get(journalLast) < math.MaxUint32 {
-		j.add(journalLast, 1)
-		j.reach(e)
-		m.noteProgress(s, r, w.Kind)
-		return m.journalOf(r).at(offset)
+func (m *Machine) reachAgain(slot slot, rec *record, write *JournalWrite) entry {
+	m.expireEntries(slot, rec)
+
+	journal := m.journalOf(rec)
+	offset, entry := journal.named(write.Kind, write.Name)
+	if entry != nil && entry.position() == 0 && journal.get(journalLast) < math.MaxUint32 {
+		journal.add(journalLast, 1)
+		journal.reach(entry)
+		m.noteProgress(slot, rec, write.Kind)
+		return m.journalOf(rec).at(offset) // noteProgress may have moved the journal
 	}
-	return e
+	return entry
 }
 
 // createEntry applies a write that adds or overwrites an entry.
-func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
-	endsIteration := c.Kind == EntryCheckpoint && len(c.forget) > 0
-	revision, repeated := max(c.Revision, 1), c.repeatsSave()
-	c.changes = true
-	if c.old != nil {
-		revision, c.changes = max(c.Revision, c.old.ref()+1), !c.old.holds(c.Value)
-		c.alsoForget(c.old)
+func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Code) {
+	// endsIteration must be set before the old entry is added to change.forget.
+	endsIteration := change.Kind == EntryCheckpoint && len(change.forget) > 0
+	repeated := change.repeatsSave()
+
+	revision := max(change.Revision, 1)
+	change.changes = true
+	if change.old != nil {
+		revision = max(change.Revision, change.old.ref()+1)
+		change.changes = !change.old.holds(change.Value)
+		change.alsoForget(change.old)
 	}
-	child, code := m.admitEntry(r, c)
+
+	child, code := m.admitEntry(rec, change)
 	if code != OK {
 		return nil, code
 	}
-	m.prepare(s, r, c)
-	if !c.ConfirmsFailures && c.changes {
-		m.settleUndone(r, true)
+
+	m.prepare(slot, rec, change)
+	if change.changes {
+		if !change.ConfirmsFailures {
+			m.settleUndone(rec, true /* restore */)
+		}
+		m.noteChange(rec, repeated)
 	}
-	if c.changes {
-		m.noteChange(r, repeated)
+
+	journal, offset := m.addEntry(rec, change.JournalWrite, revision, child)
+	entry := journal.at(offset)
+	if change.position == 0 || change.Kind == EntryCheckpoint {
+		journal.reach(entry)
 	}
-	j, offset := m.addEntry(r, c.JournalWrite, revision, child)
-	e := j.at(offset)
-	if c.position == 0 || c.Kind == EntryCheckpoint {
-		j.reach(e)
+	if change.position != 0 {
+		entry.setPosition(change.position)
 	}
-	if c.position != 0 {
-		e.setPosition(c.position)
+
+	if change.Kind == EntryCheckpoint {
+		m.emitCheckpoint(rec)
 	}
-	if c.Kind == EntryCheckpoint {
-		m.emitCheckpoint(r)
+	if change.Kind == EntryStep && change.Failed {
+		m.noteSessionFailure(rec)
 	}
-	if c.Kind == EntryStep && c.Failed {
-		m.noteSessionFailure(r)
+	if change.Reopen == ReopenByOperator { // the step has used its own attempts
+		m.failCanary(rec, canaryStepFailed)
 	}
-	if c.Reopen == ReopenByOperator { // the step has used its own attempts
-		m.failCanary(r, canaryStepFailed)
+
+	if !change.changes {
+		return entry, OK
 	}
-	if !c.changes {
-		return e, OK
+	journal.setTime(journalWrittenAt, m.now)
+	if !change.ConfirmsFailures {
+		journal.setTime(journalWriterStart, m.tasks.extra(rec).started)
 	}
-	j.setTime(journalWrittenAt, m.now)
-	if !c.ConfirmsFailures {
-		j.setTime(journalWriterStart, m.tasks.extra(r).started)
-	}
+	m.countEntry(slot, rec, change, entry, endsIteration)
+	return m.followUp(slot, rec, change, offset), OK
+}
+
+// countEntry updates a task's counts of attempts and failures for an entry that is new or has a new
+// value. endsIteration means that it is a checkpoint that forgets other entries.
+func (m *Machine) countEntry(
+	slot slot, rec *record, change *change, entry entry, endsIteration bool,
+) {
 	switch {
-	case endsIteration: // reset the counters, or occasional failures would add up and end a task that loops indefinitely
-		m.tasks.extend(r).attempt = 1
-		m.resetFailures(r)
-		m.setBaseline(r, 0)
-		m.updateSummary(s, r, r.state)
-	case e.isProgress(e.state()) || e.child() != 0:
-		m.noteProgress(s, r, c.Kind)
-	case c.Attempt != 0:
-		m.recordStepAttempt(s, r, c.JournalWrite)
+	case endsIteration:
+		// Reset the counters, or occasional failures would add up and end a task that loops
+		// indefinitely.
+		m.tasks.extend(rec).attempt = 1
+		m.resetFailures(rec)
+		m.setBaseline(rec, 0)
+		m.updateSummary(slot, rec, rec.state)
+	case entry.isProgress(entry.state()) || entry.child() != 0:
+		m.noteProgress(slot, rec, change.Kind)
+	case change.Attempt != 0:
+		m.recordStepAttempt(slot, rec, change.JournalWrite)
 	}
-	return m.followUp(s, r, c, offset), OK
 }
 
 // repeatsSave reports whether the write is a save that gets no further than the stored one. Its
 // value may still differ, as a status with a timestamp does in every run.
 func (c *change) repeatsSave() bool {
-	return c.old != nil && len(c.Forget) == 0 && c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
+	return c.old != nil && len(c.Forget) == 0 &&
+		c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
 }
 
 // noteChange must precede each change of the journal by the lease holder. repeated means that the
 // change is a repeated save.
-func (m *Machine) noteChange(r *record, repeated bool) {
+func (m *Machine) noteChange(rec *record, repeated bool) {
 	if m.level < levelRepeatedSaves {
 		return
 	}
-	if st, only := m.stepStateOf(r), repeated && !m.madeProgress(r); st.onlyRepeatedSaves != only {
-		st.onlyRepeatedSaves = only
-		m.setStepState(r, &st)
+
+	steps := m.stepStateOf(rec)
+	onlyRepeated := repeated && !m.madeProgress(rec)
+	if steps.onlyRepeatedSaves != onlyRepeated {
+		steps.onlyRepeatedSaves = onlyRepeated
+		m.setStepState(rec, &steps)
 	}
 }
 
 // admitEntry checks that a new entry fits, and spawns its child.
-func (m *Machine) admitEntry(r *record, c *change) (child Item, code Code) {
-	j := m.journalOf(r)
-	size := entryHeader + len(c.Name) + extensionSize(len(c.extension(j)))
+func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code) {
+	journal := m.journalOf(rec)
+	size := entryHeader + len(change.Name) + extensionSize(len(change.extension(journal)))
+	valueSize := len(change.Value) + len(change.Detail)
 	switch {
-	case c.Kind == EntryRace && !j.admitsRace(c.Candidates):
+	case change.Kind == EntryRace && !journal.admitsRace(change.Candidates):
 		return child, Invalid
-	case !m.usageAfter(j, c).fits(&m.bounds, size, len(c.Value)+len(c.Detail)):
+	case !m.usageAfter(journal, change).fits(&m.bounds, size, valueSize):
 		return child, JournalFull
-	case c.Kind != EntryChild:
+	case change.Kind != EntryChild:
 		return child, OK
 	}
-	child = m.spawn(r, c.Name, c.Child)
+
+	// The child comes last, because the write must not be refused once the child exists.
+	child = m.spawn(rec, change.Name, change.Child)
 	if child.Code != OK && child.Code != UniqueTaken {
 		return child, child.Code
 	}
-	if len(c.Confirm) > 0 { // replacing an earlier child through its unique key changes the journal
-		c.confirm, _ = m.journalOf(r).toConfirm(c.Confirm)
+
+	// Replacing an earlier child through its unique key changes the journal, so the entries to
+	// confirm are looked up again.
+	if len(change.Confirm) > 0 {
+		change.confirm, _ = m.journalOf(rec).toConfirm(change.Confirm)
 	}
 	return child, OK
 }
 
 // followUp applies the consequences of the new entry at an offset, and returns the entry as it is
 // afterwards.
-func (m *Machine) followUp(s slot, r *record, w *change, offset int) entry {
+func (m *Machine) followUp(slot slot, rec *record, change *change, offset int) entry {
+	moved := false // whether the entry's offset may have changed
 	switch {
-	case len(w.waits) > 0:
-		m.interrupt(s, r, m.journalOf(r).interruptibleOf(w.waits))
-		_, e := m.journalOf(r).named(w.Kind, w.Name)
-		return e
-	case w.Interrupt:
-		m.noteDelivery(r)
-	case w.Kind == EntryRace:
-		m.expireEntries(s, r)
-		_, e := m.journalOf(r).named(w.Kind, w.Name)
-		return e
-	case w.Kind == EntrySignal && m.level >= LevelStepRules && m.match(s, r, first(w.Mailbox, w.Name)):
-		_, e := m.journalOf(r).named(w.Kind, w.Name)
-		return e
+	case len(change.waits) > 0:
+		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.waits))
+		moved = true
+	case change.Interrupt:
+		m.noteDelivery(rec)
+	case change.Kind == EntryRace:
+		m.expireEntries(slot, rec)
+		moved = true
+	case change.Kind == EntrySignal && m.level >= LevelStepRules:
+		moved = m.match(slot, rec, first(change.Mailbox, change.Name))
 	}
-	return m.journalOf(r).at(offset)
+
+	if moved {
+		_, entry := m.journalOf(rec).named(change.Kind, change.Name)
+		return entry
+	}
+	return m.journalOf(rec).at(offset)
 }
 
 // reach records that the handler has reached e. It sets the position of e to the highest entry
@@ -265,30 +345,56 @@ func (j journal) reach(e entry) {
 	j.set(journalFurthest, e.position())
 }
 
+// valid reports whether the write is well formed, regardless of the journal and the feature level.
 func (w *JournalWrite) valid() bool {
-	return (w.Kind == NoEntry || validEntry(w.Name, w.Value)) && w.Duration >= 0 && (w.Child != nil) == (w.Kind == EntryChild) &&
-		(w.Child == nil || w.Child.canBeChild()) && w.validRules()
+	switch {
+	case w.Kind != NoEntry && !validEntry(w.Name, w.Value),
+		w.Duration < 0,
+		(w.Child != nil) != (w.Kind == EntryChild),
+		w.Child != nil && !w.Child.canBeChild():
+		return false
+	}
+	return w.validRules()
 }
 
+// validRules checks the kinds and fields that require LevelStepRules or a later level.
 func (w *JournalWrite) validRules() bool {
 	failure := w.Kind == EntryStep && w.Failed
-	return w.Kind != EntryMessage && (len(w.Candidates) > 0) == (w.Kind == EntryRace) && len(w.Candidates) <= MaxJournalEntries &&
-		(len(w.Detail) == 0 || failure && len(w.Value) > 0 && len(w.Value)+len(w.Detail) <= MaxEntryValue) &&
-		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
-		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && (!w.Stopped || w.Interrupt) && (!w.Run || failure || w.Interrupt) &&
-		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName && (w.Attempt == 0 || failure && w.Attempt <= MaxStepAttempt) &&
-		(!w.PlainSleep || NamesBackoff(w.Kind, w.Name)) && (w.SaveNumber == 0 || w.Kind == EntryCheckpoint)
+
+	// Each field belongs to particular writes.
+	switch {
+	case w.Kind == EntryMessage,
+		(len(w.Candidates) > 0) != (w.Kind == EntryRace),
+		len(w.Detail) > 0 && (!failure || len(w.Value) == 0),
+		w.Reopen != ReopenNever && !failure,
+		w.Attempt != 0 && !failure,
+		w.Mailbox != "" && w.Kind != EntrySignal,
+		w.Until != 0 && w.Kind != EntrySleep,
+		w.Interrupt && (w.Kind != EntryStep || w.Failed),
+		w.Stopped && !w.Interrupt,
+		w.Run && !failure && !w.Interrupt,
+		w.PlainSleep && !NamesBackoff(w.Kind, w.Name),
+		w.SaveNumber != 0 && w.Kind != EntryCheckpoint:
+		return false
+	}
+
+	detailFits := len(w.Detail) == 0 || len(w.Value)+len(w.Detail) <= MaxEntryValue
+	return detailFits &&
+		len(w.Candidates) <= MaxJournalEntries &&
+		len(w.Mailbox) <= MaxEntryName &&
+		len(w.ForgetPrefix) <= MaxEntryName &&
+		w.Attempt <= MaxStepAttempt
 }
 
-// extension returns the extension of the entry that w adds to j.
-func (w *JournalWrite) extension(j journal) []byte {
+// extension returns the extension of the entry that w adds to a journal.
+func (w *JournalWrite) extension(journal journal) []byte {
 	switch {
 	case w.Kind == EntryRace:
 		return encodeCandidates(w.Candidates)
 	case w.Mailbox != "" && w.Mailbox != w.Name:
 		return newEnvelope(0, 0, false, w.Mailbox)
 	case len(w.Detail) > 0:
-		return j.errorStart(w.Value)
+		return journal.errorStart(w.Value)
 	case w.PlainSleep:
 		return []byte(plainSleep)
 	case w.SaveNumber != 0:
@@ -306,6 +412,7 @@ func (j journal) errorStart(text []byte) []byte {
 	return text[:min(len(text), maxInlineValue)]
 }
 
+// contains reports whether a sorted list has a number.
 func contains(sorted []uint32, number uint32) bool {
 	_, found := slices.BinarySearch(sorted, number)
 	return found
@@ -313,170 +420,213 @@ func contains(sorted []uint32, number uint32) bool {
 
 // usageAfter returns the usage of a journal after a write has removed entries. A message is not
 // removed, even with the entry that holds it if that is also cancelled.
-func (m *Machine) usageAfter(j journal, c *change) journalUsage {
-	usage := j.usage()
-	if len(c.forget) == 0 {
+func (m *Machine) usageAfter(journal journal, change *change) journalUsage {
+	usage := journal.usage()
+	if len(change.forget) == 0 {
 		return usage
 	}
-	cancel := slices.Sorted(slices.Values(c.Cancel))
-	for _, e := range j.all() {
-		returned := m.level >= LevelStepRules && e.isReceived() && contains(cancel, e.number())
-		if c.removes(e) && !returned {
-			usage.remove(e)
+
+	cancel := slices.Sorted(slices.Values(change.Cancel))
+	for _, entry := range journal.all() {
+		returned := m.level >= LevelStepRules && entry.isReceived() && contains(cancel, entry.number())
+		if change.removes(entry) && !returned {
+			usage.remove(entry)
 		}
 	}
 	return usage
 }
 
+// removes reports whether the write removes an entry. It never removes a message.
 func (c *change) removes(e entry) bool {
 	return contains(c.forget, e.number()) && e.kind() != EntryMessage
 }
 
 // addEntry appends the entry of an admitted write, and returns the journal and the entry's offset.
-func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child Item) (journal, int) {
+func (m *Machine) addEntry(
+	rec *record, write *JournalWrite, revision uint64, child Item,
+) (journal, int) {
 	started := m.now
 	state := EntryDone
-	value := w.Value
+	value := write.Value
 	mark := unmarked
 	var ref uint64
-	switch w.Kind {
+
+	switch write.Kind {
 	case EntryStep:
-		started = max(m.now-w.Duration, m.tasks.extra(r).started)
-		if w.Failed {
+		started = max(m.now-write.Duration, m.tasks.extra(rec).started)
+		if write.Failed {
 			state = EntryFailed
-			mark = w.failureMark()
-			value = append(slices.Clip(value), w.Detail...)
-			ref = failureRef(uint32(len(w.Detail)), w.Run, w.Attempt)
-		} else if w.Interrupt {
+			mark = write.failureMark()
+			value = append(slices.Clip(value), write.Detail...)
+			ref = failureRef(uint32(len(write.Detail)), write.Run, write.Attempt)
+		} else if write.Interrupt {
 			state = EntryCancelled
 			mark = markInterrupted
 			value = nil
 		}
+
 	case EntryCheckpoint:
 		ref = revision
+
 	case EntrySleep, EntrySignal:
-		value, ref = nil, uint64(max(w.Until, 0))
-		if w.Duration > 0 && w.Until == 0 {
-			ref = uint64(after(m.now, w.Duration))
+		value = nil
+		hasDuration := write.Duration > 0 && write.Until == 0
+		ref = uint64(max(write.Until, 0))
+		if hasDuration {
+			ref = uint64(after(m.now, write.Duration))
 		}
-		if w.Duration > 0 && w.Until == 0 || w.Until > m.now || w.Kind == EntrySignal {
+		if hasDuration || write.Until > m.now || write.Kind == EntrySignal {
 			state = EntryPending
 		}
+
 	case EntryChild:
-		state, ref = EntryPending, uint64(child.ID)
+		state = EntryPending
+		ref = uint64(child.ID)
 		if child.Code == UniqueTaken {
 			state = EntryFailed
 			ref = 0
 			value = []byte("the unique key is taken by task " + child.ID.String())
 		}
+
 	case EntryRace:
-		state, ref = EntryPending, uint64(b2i(w.Keep))
+		state = EntryPending
+		ref = uint64(b2i(write.Keep))
 	}
-	j, offset := m.appendEntry(r, w.Kind, w.Name, started, ref, w.extension(m.journalOf(r)))
+
+	extension := write.extension(m.journalOf(rec))
+	journal, offset := m.appendEntry(rec, write.Kind, write.Name, started, ref, extension)
 	if state != EntryPending {
-		j = m.setEntry(r, j, offset, state, m.now, value)
-		j.at(offset).setMark(mark)
-		j.at(offset)[entryFlags] |= byte(b2i(w.Reopen == ReopenAlways)) * entryReopened
-	} else if w.Until != 0 {
-		j.at(offset).setMark(markAbsolute)
+		journal = m.setEntry(rec, journal, offset, state, m.now, value)
+		entry := journal.at(offset)
+		entry.setMark(mark)
+		if write.Reopen == ReopenAlways {
+			entry[entryFlags] |= entryReopened
+		}
+	} else if write.Until != 0 {
+		journal.at(offset).setMark(markAbsolute)
 	}
-	return j, offset
+	return journal, offset
 }
 
 // prepare confirms, cancels and removes entries for an admitted write. Unknown numbers are ignored,
 // because the write may be a retry.
-func (m *Machine) prepare(s slot, r *record, c *change) {
-	m.touch(s, r)
-	for _, e := range c.confirm {
+func (m *Machine) prepare(slot slot, rec *record, change *change) {
+	m.touch(slot, rec)
+	for _, e := range change.confirm {
 		e.setMark(markConfirmed)
 	}
+
+	// The number is read first, because the following calls can move the journal.
 	var overwritten uint32
-	if c.old != nil {
-		overwritten = c.old.number()
+	if change.old != nil {
+		overwritten = change.old.number()
 	}
-	if c.Kind == EntryCheckpoint && c.changes {
-		m.setRepeats(s, r, false)
+	if change.Kind == EntryCheckpoint && change.changes {
+		m.setRepeats(slot, rec, false /* repeats */)
 	}
-	if len(c.Cancel)+len(c.forget) == 0 {
+
+	if len(change.Cancel)+len(change.forget) == 0 {
 		return
 	}
-	returns := m.cancelEntries(s, r, c)
-	forgot := false
-	if len(c.forget) > 0 {
-		m.removeEntries(r, func(e entry) bool {
-			forgot = forgot || c.removes(e) && e.number() != overwritten
-			return c.removes(e)
+
+	returns := m.cancelEntries(slot, rec, change)
+	forgot := false // whether an entry other than the overwritten one was removed
+	if len(change.forget) > 0 {
+		m.removeEntries(rec, func(entry entry) bool {
+			removed := change.removes(entry)
+			if removed && entry.number() != overwritten {
+				forgot = true
+			}
+			return removed
 		})
 	}
-	returns.deliver(s)
-	if forgot && c.forgetsPrefix() {
-		m.nextIteration(r, c.ForgetPrefix)
+	returns.deliver(slot)
+
+	if forgot && change.forgetsPrefix() {
+		m.nextIteration(rec, change.ForgetPrefix)
 	}
-	if forgot && c.Kind == EntryCheckpoint && !c.changes {
-		m.setRepeats(s, r, true)
+	if forgot && change.Kind == EntryCheckpoint && !change.changes {
+		m.setRepeats(slot, rec, true /* repeats */)
 	}
 }
 
 // cancelEntries cancels the entries that a write lists, and returns the messages that they had
 // received.
-func (m *Machine) cancelEntries(s slot, r *record, c *change) returns {
-	if len(c.Cancel) == 0 {
+func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns {
+	if len(change.Cancel) == 0 {
 		return returns{}
 	}
-	cancel := slices.Sorted(slices.Values(c.Cancel))
+
+	cancel := slices.Sorted(slices.Values(change.Cancel))
 	if m.level >= LevelStepRules { // an entry that has reached its deadline may have won a race
-		m.decideRaces(s, r)
+		m.decideRaces(slot, rec)
 	}
-	m.finishEntries(s, r, func(e entry) (EntryState, string) {
+	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
 		if !contains(cancel, e.number()) {
 			return EntryPending, ""
 		}
-		m.abandon(r, e)
+		m.abandon(rec, e)
 		return EntryCancelled, ""
 	})
-	j, returns := m.journalOf(r), m.newReturns(r)
-	for offset := journalHeader; offset < len(j) && m.level >= LevelStepRules; offset += len(j.at(offset)) {
-		if e := j.at(offset); e.isReceived() && contains(cancel, e.number()) {
-			j = returns.take(j, offset, c.removes(e))
+
+	journal := m.journalOf(rec)
+	returns := m.newReturns(rec)
+	if m.level < LevelStepRules {
+		return returns
+	}
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		entry := journal.at(offset)
+		if entry.isReceived() && contains(cancel, entry.number()) {
+			journal = returns.take(journal, offset, change.removes(entry))
 		}
 	}
 	return returns
 }
 
-func (m *Machine) notes(r *record, e entry, w *JournalWrite) WriteNotes {
-	st := m.stepStateOf(r)
-	n := WriteNotes{CancelRequested: st.cancel.requested(), AttemptsLeft: m.attemptsLeft(r)}
-	if w.forgetsPrefix() {
-		n.Iteration = st.iterations.of(w.ForgetPrefix)
+// notes returns the WriteNotes for the result of a write. entry is nil if the write has none.
+func (m *Machine) notes(rec *record, entry entry, write *JournalWrite) WriteNotes {
+	steps := m.stepStateOf(rec)
+	notes := WriteNotes{
+		CancelRequested: steps.cancel.requested(),
+		AttemptsLeft:    m.attemptsLeft(rec),
 	}
-	if e != nil {
-		n.Candidates = m.raceResult(r, e)
+	if write.forgetsPrefix() {
+		notes.Iteration = steps.iterations.of(write.ForgetPrefix)
 	}
-	return n
+	if entry != nil {
+		notes.Candidates = m.raceResult(rec, entry)
+	}
+	return notes
 }
 
 // written copies an entry for the result of a write. It omits a value that the writer already has.
-func (m *Machine) written(r *record, e entry, w *JournalWrite) JournalEntry {
-	out := m.journalOf(r).view(e)
-	if e.state() != EntryFailed && e.valueLen() > 0 && e.holds(w.Value) {
+func (m *Machine) written(rec *record, entry entry, write *JournalWrite) JournalEntry {
+	out := m.journalOf(rec).view(entry)
+	if entry.state() != EntryFailed && entry.valueLen() > 0 && entry.holds(write.Value) {
 		out.Omitted = true
 		return out
 	}
-	m.copyValue(&out, r.id, e)
+	m.copyValue(&out, rec.id, entry)
 	return out
 }
 
 // madeProgress reports whether a running task has changed its journal during this attempt, other
 // than with repeated saves.
-func (m *Machine) madeProgress(r *record) bool {
-	j, started := m.journalOf(r), m.tasks.extra(r).started
-	written := j.time(journalWrittenAt)
-	changed := written != 0 && (j.time(journalWriterStart) == started || m.level >= LevelStepRules && written > started)
-	return changed && !m.stepStateOf(r).onlyRepeatedSaves
+func (m *Machine) madeProgress(rec *record) bool {
+	journal := m.journalOf(rec)
+	started := m.tasks.extra(rec).started
+	written := journal.time(journalWrittenAt)
+	if written == 0 {
+		return false
+	}
+
+	changed := journal.time(journalWriterStart) == started ||
+		m.level >= LevelStepRules && written > started
+	return changed && !m.stepStateOf(rec).onlyRepeatedSaves
 }
 
 // inProgress reports whether a task is running, is suspended or has recorded work. A newer task
 // with the same unique key neither replaces nor changes such a task.
-func (m *Machine) inProgress(r *record) bool {
-	return r.state == Running || m.isSuspended(r) || m.journalOf(r).time(journalWrittenAt) != 0
+func (m *Machine) inProgress(rec *record) bool {
+	return rec.state == Running || m.isSuspended(rec) || m.journalOf(rec).time(journalWrittenAt) != 0
 }
