@@ -7,6 +7,15 @@ import (
 	"strings"
 )
 
+// A schedule fires ticks, and each tick creates a task, a workflow or a batch. Only the next tick
+// is stored. It has a nominal time, which the expression gives, and a due time, which adds the
+// jitter or a delay.
+//
+// This file has the record of a schedule, the table of all schedules, and the commands that put,
+// delete, pause and resume one. The commands are declared in schedule_command.go. schedule_fire.go
+// fires ticks, schedule_ledger.go records what became of each, and schedule_run.go records how
+// their runs ended.
+
 // schedule creates tasks from a template at nominal times. The machine does no calendar arithmetic:
 // each command specifies the tick and its successor.
 //
@@ -22,17 +31,22 @@ type schedule struct {
 	created   Time
 	updated   Time // time of the last PutSchedule
 
-	paused   bool
-	next     Time       // nominal time of the next tick, or 0
-	due      Time       // when the next tick fires
-	queued   occurrence // tick that waits for earlier tasks; its nominal time is 0 if there is none
-	live     []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
+	paused bool
+	next   Time       // nominal time of the next tick, or 0
+	due    Time       // when the next tick fires
+	queued occurrence // tick that waits for earlier tasks; its nominal time is 0 if there is none
+	live   []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
+
+	// early has the ticks that were handled while the state time was ahead. They are skipped when
+	// their time comes again.
+	early tickRanges
+	gaps  tickRanges // see schedule_delay.go
+
 	progress scheduleProgress
 	ledger   ledger
-	early    tickRanges // ticks that were handled while the state time was ahead; they are skipped when their time comes again
-	gaps     tickRanges // see schedule_delay.go
 	runs     runLog
 	notes    ScheduleNotes
+
 	// acknowledged has the runs that were being retried at the last acknowledgement, by ascending ID.
 	acknowledged []ID
 
@@ -61,23 +75,27 @@ func newSchedules() schedules {
 	return schedules{byName: map[string]*schedule{}, byID: map[ID]*schedule{}}
 }
 
+// place returns the position of a name in sorted, and whether a schedule has that name.
 func (x *schedules) place(name string) (int, bool) {
-	return slices.BinarySearchFunc(x.sorted, name, func(s *schedule, name string) int { return strings.Compare(s.name, name) })
+	return slices.BinarySearchFunc(x.sorted, name, func(s *schedule, name string) int {
+		return strings.Compare(s.name, name)
+	})
 }
 
-func (x *schedules) add(s *schedule) {
-	i, _ := x.place(s.name)
-	x.sorted = slices.Insert(x.sorted, i, s)
-	x.byName[s.name], x.byID[s.id] = s, s
+func (x *schedules) add(schedule *schedule) {
+	i, _ := x.place(schedule.name)
+	x.sorted = slices.Insert(x.sorted, i, schedule)
+	x.byName[schedule.name] = schedule
+	x.byID[schedule.id] = schedule
 }
 
-func (x *schedules) remove(s *schedule) {
-	i, _ := x.place(s.name)
+func (x *schedules) remove(schedule *schedule) {
+	i, _ := x.place(schedule.name)
 	x.sorted = slices.Delete(x.sorted, i, i+1)
-	delete(x.byName, s.name)
-	delete(x.byID, s.id)
-	x.arm(s, 0, 0)
-	x.hashes.drop(s)
+	delete(x.byName, schedule.name)
+	delete(x.byID, schedule.id)
+	x.arm(schedule, 0, 0)
+	x.hashes.drop(schedule)
 }
 
 // wake makes the next Tick check a schedule's queued tick.
@@ -88,23 +106,26 @@ func (x *schedules) wake(id ID) {
 }
 
 // startable reports whether a schedule has a queued tick that can fire now.
-func (m *Machine) startable(s *schedule) bool {
-	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) &&
-		(len(s.live) == 0 || s.policy.Overlap == OverlapAllow || s.policy.Overlap == OverlapReplaceWaiting)
+func (m *Machine) startable(schedule *schedule) bool {
+	if schedule.queued.nominal == 0 || m.heldByPause(schedule, schedule.queued) {
+		return false
+	}
+	overlap := schedule.policy.Overlap
+	return len(schedule.live) == 0 || overlap == OverlapAllow || overlap == OverlapReplaceWaiting
 }
 
 // heldByPause reports whether a tick must wait because its schedule is paused. From
 // levelTriggerWhilePaused on, manual triggers do not wait.
-func (m *Machine) heldByPause(s *schedule, o occurrence) bool {
-	return s.paused && (o.origin != FromTrigger || m.level < levelTriggerWhilePaused)
+func (m *Machine) heldByPause(schedule *schedule, tick occurrence) bool {
+	return schedule.paused && (tick.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
 // wakeStartable makes the next Tick check every queued tick that can fire. A member does the same
 // when it loads its state, so restarted members agree with the others.
 func (m *Machine) wakeStartable() {
-	for _, s := range m.schedules.sorted {
-		if m.startable(s) {
-			m.schedules.wake(s.id)
+	for _, schedule := range m.schedules.sorted {
+		if m.startable(schedule) {
+			m.schedules.wake(schedule.id)
 		}
 	}
 }
@@ -113,36 +134,44 @@ func (m *Machine) wakeStartable() {
 func (s *schedule) size() int { return len(s.template) + len(s.name) + len(s.spec.Expression) }
 
 // touchSchedule marks a schedule's state for saving and rehashing.
-func (m *Machine) touchSchedule(s *schedule) {
-	m.schedules.hashes.changed(s)
-	m.meter.noteItem(KindSchedule, uint64(s.id))
-	if !s.dirty {
-		s.dirty = true
-		m.dirty.markID(KindScheduleState, uint64(s.id))
-		m.dirty.bytes += recordOverhead + len(s.runs.ended)*runFootprint + len(s.notes.Pause.Reason) + len(s.notes.Acknowledgement.Reason)
+func (m *Machine) touchSchedule(schedule *schedule) {
+	m.schedules.hashes.changed(schedule)
+	m.meter.noteItem(KindSchedule, uint64(schedule.id))
+	if schedule.dirty {
+		return
 	}
+
+	schedule.dirty = true
+	m.dirty.markID(KindScheduleState, uint64(schedule.id))
+	runBytes := len(schedule.runs.ended) * runFootprint
+	noteBytes := len(schedule.notes.Pause.Reason) + len(schedule.notes.Acknowledgement.Reason)
+	m.dirty.bytes += recordOverhead + runBytes + noteBytes
 }
 
 // touchDefinition marks a schedule's definition and state for saving and rehashing.
-func (m *Machine) touchDefinition(s *schedule) {
-	m.dirty.markID(KindSchedule, uint64(s.id))
-	m.dirty.bytes += recordOverhead + s.size()
-	s.definitionHash = 0
-	m.meter.dropItem(itemKey{KindSchedule, uint64(s.id)}) // its queues may have changed
-	m.touchSchedule(s)
+func (m *Machine) touchDefinition(schedule *schedule) {
+	m.dirty.markID(KindSchedule, uint64(schedule.id))
+	m.dirty.bytes += recordOverhead + schedule.size()
+	schedule.definitionHash = 0
+	m.meter.dropItem(itemKey{KindSchedule, uint64(schedule.id)}) // its queues may have changed
+	m.touchSchedule(schedule)
 }
 
 // arm sets a schedule's next tick, or clears it if next is 0.
-func (x *schedules) arm(s *schedule, next, due Time) {
-	s.next, s.due = next, max(due, next)
-	switch i := s.heapPosition - 1; {
-	case next == 0 && i < 0:
-	case next == 0:
-		x.due.remove(byDue{}, i)
-	case i < 0:
-		x.due.add(byDue{}, s)
-	default:
-		x.due.fix(byDue{}, i)
+func (x *schedules) arm(schedule *schedule, next, due Time) {
+	schedule.next = next
+	schedule.due = max(due, next)
+
+	hasNext := next != 0
+	inHeap := schedule.heapPosition > 0
+	index := schedule.heapPosition - 1
+	switch {
+	case hasNext && inHeap:
+		x.due.fix(byDue{}, index)
+	case hasNext:
+		x.due.add(byDue{}, schedule)
+	case inHeap:
+		x.due.remove(byDue{}, index)
 	}
 }
 
@@ -153,7 +182,7 @@ func (byDue) less(a, b *schedule) bool {
 	return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.id, b.id)) < 0
 }
 
-func (byDue) setPosition(s *schedule, place int) { s.heapPosition = place }
+func (byDue) setPosition(schedule *schedule, place int) { schedule.heapPosition = place }
 
 // maxScheduleName is the maximum length of a schedule's name in bytes.
 const maxScheduleName = 128
@@ -164,100 +193,152 @@ const maxScheduleText = 1024
 // valid checks only the conditions that the machine relies on. The proposer validates more, with
 // better error messages.
 func (c *PutSchedule) valid() bool {
-	t := &c.Template
-	p := &c.Policy
-	longest := maxScheduleText
+	maxExpression := maxScheduleText
 	if c.Spec.Dialect == DialectCalendar {
-		longest = MaxCalendarText
+		maxExpression = MaxCalendarText
 	}
-	return c.Name != "" && len(c.Name) <= maxScheduleName && len(c.Spec.Expression) <= longest && len(c.Spec.TimeZone) <= maxScheduleText &&
-		t.isTemplate() && (c.Group == nil || c.Group.valid()) &&
-		p.CatchUp <= MaxCatchUp && p.Ledger <= MaxScheduleLedger && p.Grace >= 0 && p.Deadline >= 0 && wholeSeconds(c.Next)
+	validName := c.Name != "" && len(c.Name) <= maxScheduleName
+	validSpec := len(c.Spec.Expression) <= maxExpression && len(c.Spec.TimeZone) <= maxScheduleText
+
+	policy := &c.Policy
+	validCounts := policy.CatchUp <= MaxCatchUp && policy.Ledger <= MaxScheduleLedger
+	validTimes := policy.Grace >= 0 && policy.Deadline >= 0 && wholeSeconds(c.Next)
+
+	return validName && validSpec &&
+		c.Template.isTemplate() && (c.Group == nil || c.Group.valid()) &&
+		validCounts && validTimes
 }
 
 // wholeSeconds reports whether t is valid as a nominal time.
 func wholeSeconds(t Time) bool { return t >= 0 && t%second == 0 }
 
-func (*PutSchedule) opcode() opcode      { return opPutSchedule }
-func (*PutSchedule) creates() creation   { return creation{} }
-func (c *PutSchedule) needs(w *needWalk) { w.schedule(c) }
+// PutSchedule implements Command.
+
+func (*PutSchedule) opcode() opcode         { return opPutSchedule }
+func (*PutSchedule) creates() creation      { return creation{} }
+func (c *PutSchedule) needs(walk *needWalk) { walk.schedule(c) }
 
 func (c *PutSchedule) apply(m *Machine) Result {
 	if !c.valid() {
 		return Result{Code: Invalid}
 	}
-	template, made := c.appendTemplate(nil), 0
-	if c.Group != nil {
-		made = len(c.Group.Tasks)
-	}
-	s, known := m.schedules.byName[c.Name]
-	had := 0
-	if known {
-		had = s.size()
+	template := c.appendTemplate(nil)
+
+	stored, exists := m.schedules.byName[c.Name]
+	oldSize := 0
+	if exists {
+		oldSize = stored.size()
 	} else if len(m.schedules.byName) >= MaxSchedules {
 		return Result{Code: TooManySchedules}
 	}
-	if m.schedules.bytes-had+len(template)+len(c.Name)+len(c.Spec.Expression) > MaxScheduleBytes {
+	newSize := len(template) + len(c.Name) + len(c.Spec.Expression)
+	if m.schedules.bytes-oldSize+newSize > MaxScheduleBytes {
 		return Result{Code: TooManySchedules}
 	}
-	if !known {
-		s = &schedule{id: m.nextID, name: strings.Clone(c.Name), created: m.now, ledger: ledger{next: 1}}
+
+	if !exists {
+		stored = &schedule{
+			id:      m.nextID,
+			name:    strings.Clone(c.Name),
+			created: m.now,
+			ledger:  ledger{next: 1},
+		}
 		m.nextID++
-		m.schedules.add(s)
+		m.schedules.add(stored)
 	}
+
+	oldOverlap := stored.policy.Overlap
+	keepsTicks := c.redefine(stored, exists, template)
+	stored.updated = m.now
+	stored.revision++
+	m.schedules.bytes += stored.size() - oldSize
+
+	// The command can pause a schedule, but never resumes one.
+	if c.Paused && !stored.paused {
+		m.notePause(stored)
+		stored.paused = true
+	}
+	c.updateNextTick(m, stored, keepsTicks)
+	m.trimLedger(stored)
+	m.touchDefinition(stored)
+
+	// A new overlap policy can change what becomes of the queued tick.
+	if stored.policy.Overlap != oldOverlap {
+		m.reapplyOverlapPolicy(stored)
+	}
+	if m.startable(stored) {
+		m.schedules.wake(stored.id)
+	}
+	return Result{Items: []Item{{ID: stored.id, Other: stored.revision}}}
+}
+
+// redefine stores the command's definition in a schedule, and resets the schedule's progress if the
+// definition has changed. It reports whether the schedule keeps its ticks, which it does unless it
+// is new, has a new spec, or restarts after it has ended.
+func (c *PutSchedule) redefine(schedule *schedule, existed bool, template []byte) (keepsTicks bool) {
 	policy := c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
-	same := known && s.spec == c.Spec
-	if !same || s.policy != policy || s.groupSize != made || !bytes.Equal(s.template, template) {
-		same = same && s.progress.ended == NotEnded
-		s.progress = scheduleProgress{}
+	groupSize := 0
+	if c.Group != nil {
+		groupSize = len(c.Group.Tasks)
 	}
-	was := s.policy.Overlap
-	s.spec = c.Spec
-	s.spec.Expression, s.spec.TimeZone = strings.Clone(c.Spec.Expression), strings.Clone(c.Spec.TimeZone)
-	s.policy = policy
-	s.template = template
-	s.groupSize = made
-	s.updated = m.now
-	s.revision++
-	m.schedules.bytes += s.size() - had
-	if c.Paused && !s.paused {
-		m.notePause(s)
+
+	sameSpec := existed && schedule.spec == c.Spec
+	unchanged := sameSpec && schedule.policy == policy &&
+		schedule.groupSize == groupSize && bytes.Equal(schedule.template, template)
+	keepsTicks = unchanged || sameSpec && schedule.progress.ended == NotEnded
+	if !unchanged {
+		schedule.progress = scheduleProgress{}
 	}
-	s.paused = s.paused || c.Paused
+
+	// The strings of the spec alias a log entry, which the schedule outlives.
+	schedule.spec = c.Spec
+	schedule.spec.Expression = strings.Clone(c.Spec.Expression)
+	schedule.spec.TimeZone = strings.Clone(c.Spec.TimeZone)
+	schedule.policy = policy
+	schedule.template = template
+	schedule.groupSize = groupSize
+	return keepsTicks
+}
+
+// updateNextTick keeps, clears or replaces the next tick of a schedule that the command has redefined.
+func (c *PutSchedule) updateNextTick(m *Machine, schedule *schedule, keepsTicks bool) {
 	switch {
-	case s.paused && same:
-		m.pauseTicks(s)
-	case s.paused:
-		s.gaps = nil
-		m.resolveDueTick(s, 0, 0)
-		m.schedules.arm(s, 0, 0)
-	case !same:
-		s.gaps = nil
-		m.resolveDueTick(s, c.Next, c.Offset)
-		if s.progress.ended == NotEnded {
-			m.schedules.arm(s, c.Next, c.Due)
+	case schedule.paused && keepsTicks:
+		m.pauseTicks(schedule)
+
+	case schedule.paused:
+		schedule.gaps = nil
+		m.resolveDueTick(schedule, 0 /* next */, 0 /* offset */)
+		m.schedules.arm(schedule, 0 /* next */, 0 /* due */)
+
+	case !keepsTicks:
+		schedule.gaps = nil
+		m.resolveDueTick(schedule, c.Next, c.Offset)
+		if schedule.progress.ended == NotEnded { // firing the due tick may have ended it
+			m.schedules.arm(schedule, c.Next, c.Due)
 		}
 	}
-	m.trimLedger(s)
-	m.touchDefinition(s)
-	if s.policy.Overlap != was {
-		m.reapplyOverlapPolicy(s)
-	}
-	if m.startable(s) {
-		m.schedules.wake(s.id)
-	}
-	return Result{Items: []Item{{ID: s.id, Other: s.revision}}}
 }
 
 // HasSchedule reports whether the stored schedule is already what c declares, so that c would only
 // raise its revision.
 func (m *Machine) HasSchedule(c *PutSchedule) bool {
-	s, policy := m.schedules.byName[c.Name], c.Policy
+	stored := m.schedules.byName[c.Name]
+	if stored == nil {
+		return false
+	}
+
+	policy := c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
-	return s != nil && s.spec == c.Spec && s.policy == policy && (s.paused || !c.Paused) &&
-		(s.groupSize > 0) == (c.Group != nil) && bytes.Equal(s.template, c.appendTemplate(nil))
+	return stored.spec == c.Spec &&
+		stored.policy == policy &&
+		(stored.paused || !c.Paused) &&
+		(stored.groupSize > 0) == (c.Group != nil) &&
+		bytes.Equal(stored.template, c.appendTemplate(nil))
 }
+
+// DeleteSchedule implements Command.
 
 func (*DeleteSchedule) opcode() opcode    { return opDeleteSchedule }
 func (*DeleteSchedule) level() uint32     { return LevelFeatures }
@@ -265,19 +346,21 @@ func (*DeleteSchedule) creates() creation { return creation{} }
 func (*DeleteSchedule) needs(*needWalk)   {}
 
 func (c *DeleteSchedule) apply(m *Machine) Result {
-	s, ok := m.schedules.byName[c.Name]
+	stored, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	m.schedules.remove(s)
-	m.meter.noteItem(KindSchedule, uint64(s.id))
-	m.schedules.bytes -= s.size()
-	m.schedules.ledgerBlocks -= len(s.ledger.blocks)
-	m.schedules.runs -= len(s.runs.ended)
-	m.dirty.markID(KindSchedule, uint64(s.id))
-	m.dirty.markID(KindScheduleState, uint64(s.id))
-	for i := range s.ledger.blocks {
-		m.dirty.ledger(s.id, s.ledger.blocks[i].first)
+
+	m.schedules.remove(stored)
+	m.meter.noteItem(KindSchedule, uint64(stored.id))
+	m.schedules.bytes -= stored.size()
+	m.schedules.ledgerBlocks -= len(stored.ledger.blocks)
+	m.schedules.runs -= len(stored.runs.ended)
+
+	m.dirty.markID(KindSchedule, uint64(stored.id))
+	m.dirty.markID(KindScheduleState, uint64(stored.id))
+	for i := range stored.ledger.blocks {
+		m.dirty.ledger(stored.id, stored.ledger.blocks[i].first)
 	}
 	return Result{}
 }
@@ -286,6 +369,8 @@ func (c *DeleteSchedule) apply(m *Machine) Result {
 func (s *schedule) pauseMatches(c *SetSchedulePaused) bool {
 	return s.paused == c.Paused && (c.Paused || s.progress.ended == NotEnded)
 }
+
+// SetSchedulePaused implements Command.
 
 func (*SetSchedulePaused) opcode() opcode    { return opSetSchedulePaused }
 func (*SetSchedulePaused) creates() creation { return creation{} }
@@ -299,41 +384,46 @@ func (c *SetSchedulePaused) level() uint32 {
 }
 
 func (c *SetSchedulePaused) isNoOp(m *Machine) bool {
-	s, ok := m.schedules.byName[c.Name]
-	return ok && s.pauseMatches(c)
+	stored, ok := m.schedules.byName[c.Name]
+	return ok && stored.pauseMatches(c)
 }
 
 func (c *SetSchedulePaused) apply(m *Machine) Result {
-	s, ok := m.schedules.byName[c.Name]
+	stored, ok := m.schedules.byName[c.Name]
 	switch {
 	case !ok:
 		return Result{Code: NoSuchSchedule}
 	case !wholeSeconds(c.Next):
 		return Result{Code: Invalid}
-	case c.Revision != 0 && c.Revision != s.revision:
+	case c.Revision != 0 && c.Revision != stored.revision:
 		return Result{Code: ResolveAgain}
-	case s.pauseMatches(c):
+	case stored.pauseMatches(c):
+		// Pausing a paused schedule with a reason replaces its note.
 		if c.Paused && m.operatorNote().Reason != "" {
-			m.notePause(s)
+			m.notePause(stored)
 		}
 		return Result{}
 	}
-	s.paused, s.notes.Pause = c.Paused, OperatorNote{}
-	if !s.paused && s.progress.ended != NotEnded {
-		s.progress = scheduleProgress{}
+
+	stored.paused = c.Paused
+	stored.notes.Pause = OperatorNote{}
+	if !stored.paused && stored.progress.ended != NotEnded {
+		stored.progress = scheduleProgress{}
 	}
-	if s.paused {
-		m.notePause(s)
-		m.pauseTicks(s)
+	if stored.paused {
+		m.notePause(stored)
+		m.pauseTicks(stored)
 	} else {
-		m.resumeTicks(s, c.Next, c.Due)
+		m.resumeTicks(stored, c.Next, c.Due)
 	}
-	m.touchSchedule(s)
-	if s.policy.Overlap == OverlapTerminate && !s.paused { // the pause may have held back a queued tick
-		m.reapplyOverlapPolicy(s)
+	m.touchSchedule(stored)
+
+	// The pause may have held back a queued tick.
+	if stored.policy.Overlap == OverlapTerminate && !stored.paused {
+		m.reapplyOverlapPolicy(stored)
 	}
-	if m.startable(s) {
-		m.schedules.wake(s.id)
+	if m.startable(stored) {
+		m.schedules.wake(stored.id)
 	}
 	return Result{}
 }

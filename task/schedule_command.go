@@ -1,5 +1,8 @@
 package task
 
+// This file declares the commands of schedules (schedule.go), with the types and limits of a
+// definition. schedule_encode.go has their encoding.
+
 // ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without
 // interpreting it. The proposer, which has time zone data, computes the ticks.
 type ScheduleSpec struct {
@@ -76,12 +79,15 @@ type SchedulePolicy struct {
 	Grace   Duration // a tick that is later than this is a misfire
 	Overlap OverlapPolicy
 	Ledger  uint32 // minimum number of ledger entries to keep
+
 	// MaxRuns ends the schedule after that many ticks have created tasks, and MaxFailures after that
 	// many consecutive dead letters. 0 is unlimited.
 	MaxRuns, MaxFailures uint32
+
 	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires
 	// LevelScheduleCalendar.
 	ExpandAll bool
+
 	// Deadline is how long after a tick a run should have succeeded, or 0. It affects only the
 	// reported health, and requires LevelScheduleHealth.
 	Deadline Duration
@@ -99,6 +105,7 @@ type PutSchedule struct {
 	Paused   bool
 	Next     Time // first nominal time, or 0 if there is none
 	Due      Time // when that tick fires: Next plus jitter
+
 	// Offset is the zone offset for a due tick of the replaced definition, which this command may fire.
 	Offset ZoneOffset
 }
@@ -113,7 +120,9 @@ type SetSchedulePaused struct {
 	Name      string
 	Paused    bool
 	Next, Due Time
-	Revision  uint64 // revision for which Next and Due were computed, or 0 for any; requires LevelScheduleRevision
+	// Revision is the revision for which Next and Due were computed, or 0 for any. It requires
+	// LevelScheduleRevision.
+	Revision uint64
 }
 
 // TriggerSchedule fires a schedule manually, even if it is paused: Items[0] = {ID, Code, State,
@@ -141,6 +150,7 @@ type ScheduleTick struct {
 	Missed   uint32
 	Last     Time       // last nominal time of the run of Missed ticks that starts at Nominal
 	Offset   ZoneOffset // at Nominal
+
 	// OverQuota postpones the tick, or skips it below LevelQuotaDelays. The code is QuotaExceeded. It
 	// requires LevelQuotas.
 	OverQuota bool
@@ -174,10 +184,10 @@ const (
 
 func (c *PutSchedule) level() uint32 {
 	level := max(c.termsLevel(), c.Template.level())
-	if g := c.Group; g != nil {
-		level = max(level, levelOf(g.Tasks))
-		for _, t := range g.Callbacks {
-			level = max(level, t.level())
+	if group := c.Group; group != nil {
+		level = max(level, levelOf(group.Tasks))
+		for _, callback := range group.Callbacks {
+			level = max(level, callback.level())
 		}
 	}
 	return level

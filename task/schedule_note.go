@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// Operators leave two kinds of notes on a schedule: who paused it and why, and an acknowledgement
+// of its problems. Notes never affect which ticks fire. The author and reason come from the audited
+// action that contains the command; see operatorNote.
+
 // MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps,
 // in bytes.
 const MaxScheduleReason = 256
@@ -36,30 +40,34 @@ type AcknowledgeSchedule struct {
 
 // ScheduleNotes returns the notes of a schedule, or the zero value.
 func (m *Machine) ScheduleNotes(name string) ScheduleNotes {
-	if s, ok := m.schedules.byName[name]; ok {
-		return s.notes
+	if schedule, ok := m.schedules.byName[name]; ok {
+		return schedule.notes
 	}
 	return ScheduleNotes{}
 }
 
 // RetriesAcknowledged reports whether a run was being retried when its schedule was last
 // acknowledged. The acknowledgement then covers the run's further failed attempts.
-func (m *Machine) RetriesAcknowledged(schedule string, run ID) bool {
-	s, ok := m.schedules.byName[schedule]
+func (m *Machine) RetriesAcknowledged(name string, run ID) bool {
+	s, ok := m.schedules.byName[name]
 	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledged, run)
 }
 
 // retriedRuns returns a schedule's recent runs that are being retried, and have not failed after
 // the given time.
-func (m *Machine) retriedRuns(s *schedule, through Time) (ids []ID) {
-	for _, run := range slices.Concat(s.runs.ended, m.appendOpenRuns(nil, s)) { // a retried dead letter belongs to a run that has ended
+func (m *Machine) retriedRuns(schedule *schedule, through Time) (ids []ID) {
+	// The runs that have ended are included, because a retried dead letter belongs to one.
+	runs := slices.Concat(schedule.runs.ended, m.appendOpenRuns(nil, schedule))
+	for _, run := range runs {
 		if run.State != None && run.State != DeadLetter {
 			continue
 		}
-		if tasks := m.RunTasks(run.ID, run.Group); tasks.Retrying != 0 && tasks.LastFailure <= through {
+		tasks := m.RunTasks(run.ID, run.Group)
+		if tasks.Retrying != 0 && tasks.LastFailure <= through {
 			ids = append(ids, run.ID)
 		}
 	}
+
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
@@ -75,12 +83,15 @@ func (m *Machine) operatorNote() OperatorNote {
 }
 
 // notePause records who is pausing a schedule and why, if either is known.
-func (m *Machine) notePause(s *schedule) {
-	if note := m.operatorNote(); m.level >= levelScheduleNotes && (note.By != "" || note.Reason != "") {
-		s.notes.Pause = note
-		m.touchSchedule(s)
+func (m *Machine) notePause(schedule *schedule) {
+	note := m.operatorNote()
+	if m.level >= levelScheduleNotes && (note.By != "" || note.Reason != "") {
+		schedule.notes.Pause = note
+		m.touchSchedule(schedule)
 	}
 }
+
+// AcknowledgeSchedule implements Command.
 
 func (*AcknowledgeSchedule) opcode() opcode    { return opAcknowledgeSchedule }
 func (*AcknowledgeSchedule) level() uint32     { return levelScheduleNotes }
@@ -88,33 +99,38 @@ func (*AcknowledgeSchedule) creates() creation { return creation{} }
 func (*AcknowledgeSchedule) needs(*needWalk)   {}
 
 func (c *AcknowledgeSchedule) isNoOp(m *Machine) bool {
-	s, ok := m.schedules.byName[c.Name]
-	return ok && c.Through <= s.notes.Through
+	schedule, ok := m.schedules.byName[c.Name]
+	return ok && c.Through <= schedule.notes.Through
 }
 
 func (c *AcknowledgeSchedule) apply(m *Machine) Result {
-	s, ok := m.schedules.byName[c.Name]
+	schedule, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
+
 	through := min(c.Through, m.now) // a later time would cover failures that have yet to happen
-	if m.level >= levelScheduleNotes && through > s.notes.Through {
-		s.notes.Acknowledgement, s.notes.Through = m.operatorNote(), through
-		if m.level >= levelAcknowledgedRuns {
-			s.acknowledged = m.retriedRuns(s, through)
-		}
-		m.touchSchedule(s)
+	if m.level < levelScheduleNotes || through <= schedule.notes.Through {
+		return Result{}
 	}
+
+	schedule.notes.Acknowledgement = m.operatorNote()
+	schedule.notes.Through = through
+	if m.level >= levelAcknowledgedRuns {
+		schedule.acknowledged = m.retriedRuns(schedule, through)
+	}
+	m.touchSchedule(schedule)
 	return Result{}
 }
 
 // rewind drops an acknowledgement that was made after the target of a rewind, because it would
 // cover the failures until then.
-func (n *ScheduleNotes) rewind(w *timeRewind) {
-	if n.Acknowledgement.At > w.to {
-		n.Acknowledgement, n.Through = OperatorNote{}, 0
+func (n *ScheduleNotes) rewind(rewind *timeRewind) {
+	if n.Acknowledgement.At > rewind.to {
+		n.Acknowledgement = OperatorNote{}
+		n.Through = 0
 	}
-	n.Pause.At = w.past(n.Pause.At)
+	n.Pause.At = rewind.past(n.Pause.At)
 }
 
 func (n *ScheduleNotes) append(b []byte) []byte {

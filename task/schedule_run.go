@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// A run is the work that one tick of a schedule has created, and a schedule's health is derived
+// from its runs. The runs that have ended are in a short runLog, which is part of the state. Those
+// that have not are only listed in schedule.live, and RunTasks examines their tasks on demand.
+
 // KeptRuns is how many recent runs a schedule records.
 const KeptRuns = 20
 
@@ -38,8 +42,11 @@ type runLog struct {
 	success Run   // the completed run with the highest ID, or the zero value
 }
 
+// find returns the position of a run in ended, and whether it is there.
 func (l *runLog) find(id ID) (int, bool) {
-	return slices.BinarySearchFunc(l.ended, id, func(r Run, id ID) int { return cmp.Compare(r.ID, id) })
+	return slices.BinarySearchFunc(l.ended, id, func(run Run, id ID) int {
+		return cmp.Compare(run.ID, id)
+	})
 }
 
 // put adds or replaces a run, and returns by how many runs the log grew.
@@ -47,21 +54,28 @@ func (l *runLog) put(level uint32, run Run) int {
 	if run.State == Completed && run.ID >= l.success.ID {
 		l.success = run
 	}
-	had := len(l.ended)
+
+	oldLen := len(l.ended)
 	if i, found := l.find(run.ID); found {
 		l.ended[i] = run
 	} else {
 		l.ended = slices.Insert(l.ended, i, run)
 	}
+
 	excess := max(len(l.ended)-KeptRuns, 0)
 	if level < levelLastFailure {
 		l.ended = slices.Delete(l.ended, 0, excess)
-		return len(l.ended) - had
+		return len(l.ended) - oldLen
 	}
+
+	// Drop the runs that ended first, except the last failure and its recovery.
 	byEnd := l.byEnd()
 	failure, recovery := lastFailure(byEnd)
-	l.ended = slices.DeleteFunc(l.ended, func(r Run) bool { return r.ID != failure && r.ID != recovery && slices.Contains(byEnd[:excess], r) })
-	return len(l.ended) - had
+	oldest := byEnd[:excess]
+	l.ended = slices.DeleteFunc(l.ended, func(run Run) bool {
+		return run.ID != failure && run.ID != recovery && slices.Contains(oldest, run)
+	})
+	return len(l.ended) - oldLen
 }
 
 // byEnd returns a copy of the runs in the order in which they ended.
@@ -86,50 +100,73 @@ func lastFailure(byEnd []Run) (failure, recovery ID) {
 	return failure, recovery
 }
 
-// continuesOutage reports whether r is an imported job whose schedule has not succeeded since a run
-// became a dead letter by expiring. That dead letter stands for the whole outage, so r is cancelled
-// when it expires too, unless it has started.
-func (m *Machine) continuesOutage(r *record) bool {
-	if m.level < levelLastFailure || r.flags&flagScheduled == 0 || m.tasks.extra(r).token != 0 {
+// continuesOutage reports whether a task is an imported job whose schedule has not succeeded since
+// a run became a dead letter by expiring. That dead letter stands for the whole outage, so the task
+// is cancelled when it expires too, unless it has started.
+func (m *Machine) continuesOutage(rec *record) bool {
+	if m.level < levelLastFailure || rec.flags&flagScheduled == 0 || m.tasks.extra(rec).token != 0 {
 		return false
 	}
-	c := m.coldOf(r)
-	s := m.schedules.byName[c.tick.schedule]
-	if s == nil || !slices.Contains(s.live, r.id) || !slices.ContainsFunc(c.labels, func(l Label) bool { return l.Key == ImportLabel }) {
+
+	cold := m.coldOf(rec)
+	schedule := m.schedules.byName[cold.tick.schedule]
+	if schedule == nil || !slices.Contains(schedule.live, rec.id) {
 		return false
 	}
-	failure, recovery := lastFailure(s.runs.byEnd())
-	return recovery == 0 && m.LiveState(failure) == DeadLetter && m.tasks.extra(m.tasks.at(m.index.get(failure))).reason == ReasonExpired
+	if !slices.ContainsFunc(cold.labels, func(l Label) bool { return l.Key == ImportLabel }) {
+		return false
+	}
+
+	failure, recovery := lastFailure(schedule.runs.byEnd())
+	if recovery != 0 || m.LiveState(failure) != DeadLetter {
+		return false
+	}
+	deadLetter := m.tasks.at(m.index.get(failure))
+	return m.tasks.extra(deadLetter).reason == ReasonExpired
 }
 
-// recordRun records that the run id ended in state as, when its task r ended.
-func (m *Machine) recordRun(s *schedule, id ID, r *record, as State) {
+// recordRun records that the run id has ended in a state. rec is the task whose end has ended it.
+func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State) {
 	if m.level < LevelScheduleHealth {
 		return
 	}
-	if as == None || as == Completed && m.droppedWork(id) {
-		as = Cancelled
+	if state == None || state == Completed && m.droppedWork(id) {
+		state = Cancelled
 	}
-	created := r.enqueued
-	if b := m.batches.byID[id]; b != nil { // r may have been added later
-		created = b.created
+
+	created := rec.enqueued
+	if batch := m.batches.byID[id]; batch != nil { // the task may have been added later
+		created = batch.created
 	}
-	m.schedules.runs += s.runs.put(m.level, Run{
-		ID: id, Group: m.groupOf(id), Nominal: m.coldOf(r).tick.nominal, Created: created, Ended: m.now, State: as,
-		Retried:    as == Completed && r.flags&flagErrors != 0,
-		Superseded: as == Cancelled && m.tasks.extra(r).reason == ReasonSuperseded,
-	})
-	m.touchSchedule(s)
+
+	run := Run{
+		ID:         id,
+		Group:      m.groupOf(id),
+		Nominal:    m.coldOf(rec).tick.nominal,
+		Created:    created,
+		Ended:      m.now,
+		State:      state,
+		Retried:    state == Completed && rec.flags&flagErrors != 0,
+		Superseded: state == Cancelled && m.tasks.extra(rec).reason == ReasonSuperseded,
+	}
+	m.schedules.runs += schedule.runs.put(m.level, run)
+	m.touchSchedule(schedule)
 }
 
-// tickOfAdder returns the tick of the task that adds t to its batch, if a schedule created that
-// batch. The run must end with t if t ends last, and only tasks with a tick end runs.
-func (m *Machine) tickOfAdder(t *NewTask) tickRef {
-	i := m.index.get(t.AddedBy.ID)
-	if m.level < LevelScheduleHealth || i == 0 || m.batchOf(m.tasks.at(i)) != t.Batch {
+// tickOfAdder returns the tick of the task that adds a new task to its batch, if a schedule created
+// that batch. The run must end with the new task if that ends last, and only tasks with a tick end
+// runs.
+func (m *Machine) tickOfAdder(added *NewTask) tickRef {
+	slot := m.index.get(added.AddedBy.ID)
+	if m.level < LevelScheduleHealth || slot == 0 {
 		return tickRef{}
 	}
-	return m.coldOf(m.tasks.at(i)).tick
+
+	adder := m.tasks.at(slot)
+	if m.batchOf(adder) != added.Batch {
+		return tickRef{}
+	}
+	return m.coldOf(adder).tick
 }
 
 // droppedWork reports whether tasks of a workflow or batch were removed instead of being run. A
@@ -138,40 +175,46 @@ func (m *Machine) tickOfAdder(t *NewTask) tickRef {
 func (m *Machine) droppedWork(id ID) bool {
 	switch m.groupOf(id) {
 	case WorkflowGroup:
-		c := m.workflows.byID[id].counts
-		return c.Completed == 0 || c.Deleted > 0
+		counts := m.workflows.byID[id].counts
+		return counts.Completed == 0 || counts.Deleted > 0
 	case BatchGroup:
-		c := m.batches.byID[id].counts
-		return c.Cancelled > 0 || c.Deleted > 0
+		counts := m.batches.byID[id].counts
+		return counts.Cancelled > 0 || counts.Deleted > 0
 	}
 	return false
 }
 
 // recordRecovery turns a failed run into a success when its last retried dead letter ends.
-func (m *Machine) recordRecovery(s *schedule, r *record, to State) {
-	id, _ := m.membership(r)
-	i, found := s.runs.find(first(id, r.id))
-	if !found && id == 0 {
-		i, found = s.runs.find(m.batchOf(r))
+func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
+	// The run is the task's workflow, or else the task itself or its batch.
+	workflowID, _ := m.membership(rec)
+	i, found := schedule.runs.find(first(workflowID, rec.id))
+	if !found && workflowID == 0 {
+		i, found = schedule.runs.find(m.batchOf(rec))
 	}
 	if !found {
 		return
 	}
-	run := s.runs.ended[i]
-	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) { // a dead letter can outlive its batch
+
+	// The groups are compared because a dead letter can outlive its batch.
+	run := schedule.runs.ended[i]
+	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) {
 		return
 	}
+
 	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer
 	// needed may complete one.
-	worked := to == Completed || to == Cancelled && m.tasks.extra(r).reason == ReasonNotNeeded
-	if as, _ := m.endOf(run.ID, to); !worked || as != Completed || m.droppedWork(run.ID) {
+	worked := to == Completed || to == Cancelled && m.tasks.extra(rec).reason == ReasonNotNeeded
+	state, _ := m.endOf(run.ID, to)
+	if !worked || state != Completed || m.droppedWork(run.ID) {
 		return
 	}
+
 	run.State = Completed
 	run.Ended = m.now
 	run.Retried = true
-	s.runs.put(m.level, run)
-	m.touchSchedule(s)
+	schedule.runs.put(m.level, run)
+	m.touchSchedule(schedule)
 }
 
 func (l *runLog) append(b []byte) []byte {
@@ -202,7 +245,9 @@ func (l *runLog) read(r *reader) {
 // valid reports whether the runs are in order, and success is the newest success.
 func (l *runLog) valid() bool {
 	for i, run := range l.ended {
-		if i > 0 && l.ended[i-1].ID >= run.ID || run.State == Completed && run.ID > l.success.ID {
+		outOfOrder := i > 0 && l.ended[i-1].ID >= run.ID
+		newerSuccess := run.State == Completed && run.ID > l.success.ID
+		if outOfOrder || newerSuccess {
 			return false
 		}
 	}
@@ -229,7 +274,9 @@ func (run *Run) read(r *reader) {
 	run.Nominal = r.int()
 	run.Created = run.Nominal + r.int()
 	run.Ended = run.Created + r.int()
-	if run.ID == 0 || run.State != Completed && run.State != DeadLetter && run.State != Cancelled {
+
+	hasEnded := run.State == Completed || run.State == DeadLetter || run.State == Cancelled
+	if run.ID == 0 || !hasEnded {
 		r.fail()
 	}
 }
@@ -237,25 +284,26 @@ func (run *Run) read(r *reader) {
 // ScheduleRuns returns a schedule's recorded runs by ascending ID, and its last success, whose ID
 // is 0 if there is none. Runs that ended below LevelScheduleHealth are not recorded.
 func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
-	s, ok := m.schedules.byName[name]
+	schedule, ok := m.schedules.byName[name]
 	if !ok {
 		return nil, Run{}
 	}
-	return slices.Clone(s.runs.ended), s.runs.success
+	return slices.Clone(schedule.runs.ended), schedule.runs.success
 }
 
 // OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not
 // paused, and of its newest KeptRuns.
 func (m *Machine) OpenRuns() (runs []Run) {
-	for _, s := range m.schedules.sorted {
-		runs = m.appendOpenRuns(runs, s)
+	for _, schedule := range m.schedules.sorted {
+		runs = m.appendOpenRuns(runs, schedule)
 	}
 	return runs
 }
 
-func (m *Machine) appendOpenRuns(runs []Run, s *schedule) []Run {
-	for i, id := range s.live {
-		if !s.paused && (i == 0 || i >= len(s.live)-KeptRuns) {
+// appendOpenRuns appends the runs of one schedule that OpenRuns returns.
+func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
+	for i, id := range schedule.live {
+		if !schedule.paused && (i == 0 || i >= len(schedule.live)-KeptRuns) {
 			runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
 		}
 	}
@@ -266,22 +314,29 @@ func (m *Machine) appendOpenRuns(runs []Run, s *schedule) []Run {
 // is in that condition.
 type RunTasks struct {
 	Nominal, Created Time
-	Running          ID
-	Retrying         ID   // an unfinished task that has failed, or that retries a step
-	Dead             ID   // a dead letter
-	Waiting          ID   // a scheduled or blocked task
-	Pending          []ID // pending tasks that differ in their queue, kind or options; at most maxPendingExamples
+
+	Running  ID
+	Retrying ID // an unfinished task that has failed, or that retries a step
+	Dead     ID // a dead letter
+	Waiting  ID // a scheduled or blocked task
+
+	// Pending has up to maxPendingExamples pending tasks that differ in their queue, kind or options.
+	Pending []ID
+
 	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes
 	// that task, or else a pending one.
 	Deferred  ID
 	Unreached Unreached
+
 	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or
 	// a task became a dead letter.
 	Retries     []RunRetry
 	LastFailure Time
+
 	// DeadLetters lists every dead letter. LastDeath is when a task last became one.
 	DeadLetters []ID
 	LastDeath   Time
+
 	// Starts has the time at which each running task was leased.
 	Starts []Time
 }
@@ -296,80 +351,106 @@ type RunRetry struct {
 	FailedAt, StartedAt, ReadyAt Time
 }
 
+// maxPendingExamples limits RunTasks.Pending.
 const maxPendingExamples = 8
 
 // RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks of them.
 func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	from, n := id, 1
+	// The tasks of a run have consecutive IDs, from that of the workflow or after that of the batch.
+	from := id
+	count := 1
 	if group != NoGroup && group == m.groupOf(id) {
-		n = min(m.membersOf(id), MaxGraphTasks)
+		count = min(m.membersOf(id), MaxGraphTasks)
 	}
 	if group == BatchGroup {
 		from++
 	}
-	var shapes []*shape
-	for member := from; member < from+ID(n); member++ {
-		i := m.index.get(member)
-		if i == 0 || m.tasks.at(i).flags&flagScheduled == 0 {
+
+	var shapes []*shape // of the tasks in out.Pending
+	for member := from; member < from+ID(count); member++ {
+		slot := m.index.get(member)
+		if slot == 0 || m.tasks.at(slot).flags&flagScheduled == 0 {
 			continue
 		}
-		r := m.tasks.at(i)
-		if group == BatchGroup && m.batchOf(r) != id {
+		rec := m.tasks.at(slot)
+		if group == BatchGroup && m.batchOf(rec) != id {
 			continue
 		}
+
 		if out.Created == 0 {
-			out.Nominal, out.Created = m.coldOf(r).tick.nominal, r.enqueued
+			out.Nominal = m.coldOf(rec).tick.nominal
+			out.Created = rec.enqueued
 		}
-		out.note(r, m.tasks.extra(r))
-		if retry := m.retryOf(r); retry.Failures > 0 {
-			out.Retrying, out.Retries = first(out.Retrying, r.id), append(out.Retries, retry)
+		out.note(rec, m.tasks.extra(rec))
+		if retry := m.retryOf(rec); retry.Failures > 0 {
+			out.Retrying = first(out.Retrying, rec.id)
+			out.Retries = append(out.Retries, retry)
 			out.LastFailure = max(out.LastFailure, retry.FailedAt)
 		}
-		if out.Deferred == 0 && m.tasks.extra(r).token != 0 && (r.state == Scheduled || r.state == Pending) {
-			out.noteUnreached(r, m.coldOf(r).unreached)
+
+		wasLeased := m.tasks.extra(rec).token != 0
+		if out.Deferred == 0 && wasLeased && (rec.state == Scheduled || rec.state == Pending) {
+			out.noteUnreached(rec, m.coldOf(rec).unreached)
 		}
-		if s := m.tasks.shape(r); r.state == Pending && len(shapes) < maxPendingExamples && !slices.Contains(shapes, s) {
-			shapes, out.Pending = append(shapes, s), append(out.Pending, r.id)
+
+		shape := m.tasks.shape(rec)
+		wantsExample := rec.state == Pending && len(shapes) < maxPendingExamples
+		if wantsExample && !slices.Contains(shapes, shape) {
+			shapes = append(shapes, shape)
+			out.Pending = append(out.Pending, rec.id)
 		}
 	}
 	return out
 }
 
-func (t *RunTasks) noteUnreached(r *record, u Unreached) {
-	if u.Since == 0 {
+// noteUnreached records that the last leases of a task did not reach its handler, if that is so.
+func (t *RunTasks) noteUnreached(rec *record, unreached Unreached) {
+	if unreached.Since == 0 {
 		return
 	}
-	t.Unreached = Unreached{Since: u.Since, Reason: strings.Clone(u.Reason)}
-	if r.state == Scheduled {
-		t.Deferred = r.id
+	t.Unreached = Unreached{Since: unreached.Since, Reason: strings.Clone(unreached.Reason)}
+	if rec.state == Scheduled {
+		t.Deferred = rec.id
 	}
 }
 
-func (t *RunTasks) note(r *record, x *extra) {
-	switch r.state {
+// note records a task under its state.
+func (t *RunTasks) note(rec *record, extra *extra) {
+	switch rec.state {
 	case DeadLetter:
-		t.Dead, t.LastFailure = first(t.Dead, r.id), max(t.LastFailure, x.at)
-		t.DeadLetters = append(t.DeadLetters, r.id)
-		t.LastDeath = max(t.LastDeath, x.at)
+		t.Dead = first(t.Dead, rec.id)
+		t.LastFailure = max(t.LastFailure, extra.at)
+		t.DeadLetters = append(t.DeadLetters, rec.id)
+		t.LastDeath = max(t.LastDeath, extra.at)
 	case Running:
-		t.Running = first(t.Running, r.id)
-		t.Starts = append(t.Starts, x.started)
+		t.Running = first(t.Running, rec.id)
+		t.Starts = append(t.Starts, extra.started)
 	case Scheduled, Blocked:
-		t.Waiting = first(t.Waiting, r.id)
+		t.Waiting = first(t.Waiting, rec.id)
 	}
 }
 
 // retryOf describes a live task's failures. The result has no failures unless the task is being
 // retried.
-func (m *Machine) retryOf(r *record) RunRetry {
-	if r.state == DeadLetter {
+func (m *Machine) retryOf(rec *record) RunRetry {
+	if rec.state == DeadLetter {
 		return RunRetry{}
 	}
-	x, step := m.tasks.extra(r), lastRetried(m.activeRetries(r))
-	out := RunRetry{ID: r.id, State: r.state, Failures: step.attempt, FailedAt: step.at, StartedAt: x.started, ReadyAt: x.ready}
-	if x.failures > 0 && !x.reason.Suspended() {
-		out.Failures = max(out.Failures, uint32(x.failures))
-		if errs := m.coldOf(r).errors; len(errs) > 0 {
+
+	extra := m.tasks.extra(rec)
+	step := lastRetried(m.activeRetries(rec))
+	out := RunRetry{
+		ID:        rec.id,
+		State:     rec.state,
+		Failures:  step.attempt,
+		FailedAt:  step.at,
+		StartedAt: extra.started,
+		ReadyAt:   extra.ready,
+	}
+
+	if extra.failures > 0 && !extra.reason.Suspended() {
+		out.Failures = max(out.Failures, uint32(extra.failures))
+		if errs := m.coldOf(rec).errors; len(errs) > 0 {
 			out.FailedAt = max(out.FailedAt, errs[len(errs)-1].At)
 		}
 	}
