@@ -77,10 +77,10 @@ func (t *fairKey) rate(queue *queue) Rate {
 
 // SetKeyLimits implements Command.
 
-func (*SetKeyLimits) opcode() opcode      { return opSetKeyLimits }
-func (*SetKeyLimits) level() uint32       { return LevelHolds }
-func (*SetKeyLimits) creates() creation   { return creation{} }
-func (c *SetKeyLimits) needs(w *needWalk) { w.chargeControl(c, NeedNew) }
+func (*SetKeyLimits) opcode() opcode         { return opSetKeyLimits }
+func (*SetKeyLimits) level() uint32          { return LevelHolds }
+func (*SetKeyLimits) creates() creation      { return creation{} }
+func (c *SetKeyLimits) needs(walk *needWalk) { walk.chargeControl(c, NeedNew) }
 
 // apply makes all of the changes or, if one is invalid, none.
 func (c *SetKeyLimits) apply(m *Machine) Result {

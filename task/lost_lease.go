@@ -17,39 +17,48 @@ func MaxLostLeases(maxWorkerDeaths uint8) uint16 {
 }
 
 // loseLease ends a lease as lost. It requeues the task or quarantines it.
-func (m *Machine) loseLease(s slot, r *record) {
+func (m *Machine) loseLease(slot slot, rec *record) {
 	if m.level < LevelLostLeases {
-		m.requeue(s, r)
+		m.requeue(slot, rec)
 		return
 	}
-	worker := m.sessions.all[r.owner].worker
-	m.leave(s, r)
-	m.confirmStepFailures(s, r)
-	c := m.coldOf(r)
-	c.lostLeases++
-	if m.madeProgress(r) {
-		c.lostLeases = 1
+
+	worker := m.sessions.all[rec.owner].worker
+	m.leave(slot, rec)
+	m.confirmStepFailures(slot, rec)
+
+	cold := m.coldOf(rec)
+	cold.lostLeases++
+	if m.madeProgress(rec) {
+		cold.lostLeases = 1
 	}
-	if c.lostLeases < MaxLostLeases(m.tasks.shape(r).maxDeaths) {
-		m.setCold(r, c)
-		m.undoAttempt(s, r, worker)
+	if cold.lostLeases < MaxLostLeases(m.tasks.shape(rec).maxDeaths) {
+		m.setCold(rec, cold)
+		m.undoAttempt(slot, rec, worker)
 		return
 	}
-	x := m.tasks.extend(r)
-	text := strconv.Itoa(int(c.lostLeases)) + " leases ended without an outcome"
-	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
-	m.detailOf(r).trim(&c)
-	m.setCold(r, c)
-	m.quarantine(s, r, worker)
+
+	extra := m.tasks.extend(rec)
+	text := strconv.Itoa(int(cold.lostLeases)) + " leases ended without an outcome"
+	cold.addError(AttemptError{
+		At:      m.now,
+		Attempt: extra.attempt,
+		Cause:   CauseWorkerLost,
+		Message: text,
+		Worker:  worker,
+	})
+	m.detailOf(rec).trim(&cold)
+	m.setCold(rec, cold)
+	m.quarantine(slot, rec, worker)
 }
 
 // clearLostLeases restarts the count. The task must not be in a list; see leave.
-func (m *Machine) clearLostLeases(r *record) {
-	if m.level < LevelLostLeases || r.cold == 0 {
+func (m *Machine) clearLostLeases(rec *record) {
+	if m.level < LevelLostLeases || rec.cold == 0 {
 		return
 	}
-	if c := m.coldOf(r); c.lostLeases != 0 {
-		c.lostLeases = 0
-		m.setCold(r, c)
+	if cold := m.coldOf(rec); cold.lostLeases != 0 {
+		cold.lostLeases = 0
+		m.setCold(rec, cold)
 	}
 }

@@ -40,6 +40,8 @@ func (r *reader) tokens() (tokens []uint64) {
 	return tokens
 }
 
+// RecordStarts implements Command.
+
 func (*RecordStarts) opcode() opcode              { return opRecordStarts }
 func (*RecordStarts) level() uint32               { return LevelSessionTerms }
 func (*RecordStarts) creates() creation           { return creation{} }
@@ -47,27 +49,28 @@ func (*RecordStarts) needs(*needWalk)             {}
 func (*RecordStarts) isPredictable(*Machine) bool { return true }
 
 func (c *RecordStarts) apply(m *Machine) Result {
-	s, ok := m.sessions.get(c.Session)
+	session, ok := m.sessions.get(c.Session)
 	switch {
 	case !ok:
 		return Result{Code: UnknownSession}
-	case !s.local && m.level < levelOneDeath || len(c.Tokens) > maxSessionLeases:
+	case !session.local && m.level < levelOneDeath || len(c.Tokens) > maxSessionLeases:
 		return Result{Code: Invalid}
-	case s.local:
-		s.started = slices.Clone(c.Tokens)
+	case session.local:
+		session.started = slices.Clone(c.Tokens)
 	default:
-		s.started = m.heldTokens(s, slices.Concat(s.started, c.Tokens))
+		session.started = m.heldTokens(session, slices.Concat(session.started, c.Tokens))
 	}
-	m.touchSession(s)
+
+	m.touchSession(session)
 	return Result{}
 }
 
 // heldTokens returns those of the tokens under which a session holds a lease, in ascending order.
 // It sorts its argument.
-func (m *Machine) heldTokens(s *session, tokens []uint64) (held []uint64) {
+func (m *Machine) heldTokens(session *session, tokens []uint64) (held []uint64) {
 	slices.Sort(tokens)
-	for i := s.head; i != 0; i = m.tasks.at(i).next {
-		token := m.tasks.extra(m.tasks.at(i)).token
+	for slot := session.head; slot != 0; slot = m.tasks.at(slot).next {
+		token := m.tasks.extra(m.tasks.at(slot)).token
 		if _, found := slices.BinarySearch(tokens, token); found {
 			held = append(held, token)
 		}
@@ -78,16 +81,18 @@ func (m *Machine) heldTokens(s *session, tokens []uint64) (held []uint64) {
 // UnrecordedLeases returns a session's leases whose tasks allow one worker death, and whose starts
 // are not recorded. If a new leader did not know of such a start, the task would run again. It
 // returns nil if the feature level does not allow recording them.
-func (m *Machine) UnrecordedLeases(session uint64) (leases []LeaseRef) {
-	s, ok := m.sessions.get(session)
-	if !ok || s.oneDeath == 0 || m.level < levelOneDeath {
+func (m *Machine) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
+	session, ok := m.sessions.get(sessionID)
+	if !ok || session.oneDeath == 0 || m.level < levelOneDeath {
 		return nil
 	}
-	for i := s.head; i != 0; i = m.tasks.at(i).next {
-		r := m.tasks.at(i)
-		token := m.tasks.extra(r).token
-		if _, recorded := slices.BinarySearch(s.started, token); !recorded && m.tasks.shape(r).maxDeaths == 1 {
-			leases = append(leases, LeaseRef{ID: r.id, Token: token})
+
+	for slot := session.head; slot != 0; slot = m.tasks.at(slot).next {
+		rec := m.tasks.at(slot)
+		token := m.tasks.extra(rec).token
+		_, recorded := slices.BinarySearch(session.started, token)
+		if !recorded && m.tasks.shape(rec).maxDeaths == 1 {
+			leases = append(leases, LeaseRef{ID: rec.id, Token: token})
 		}
 	}
 	return leases
@@ -95,8 +100,8 @@ func (m *Machine) UnrecordedLeases(session uint64) (leases []LeaseRef) {
 
 // RecordedStarts returns the tokens that RecordStarts has recorded for a session. The caller must
 // not modify them.
-func (m *Machine) RecordedStarts(session uint64) []uint64 {
-	if s, ok := m.sessions.get(session); ok {
+func (m *Machine) RecordedStarts(sessionID uint64) []uint64 {
+	if s, ok := m.sessions.get(sessionID); ok {
 		return s.started
 	}
 	return nil

@@ -14,47 +14,57 @@ type Unreached struct {
 
 // noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the
 // reason.
-func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
-	if o.Kind == OutcomeUnstarted {
+func (m *Machine) noteUnreached(slot slot, rec *record, outcome *Outcome) {
+	if outcome.Kind == OutcomeUnstarted {
 		return
 	}
-	index := &m.queueOf(r).unreached
-	if !o.isUnreached() && o.Kind != OutcomeRelease && o.Kind != OutcomeLost {
-		index.reached = max(index.reached, m.tasks.extra(r).token)
+
+	index := &m.queueOf(rec).unreached
+	if !outcome.isUnreached() && outcome.Kind != OutcomeRelease && outcome.Kind != OutcomeLost {
+		index.reached = max(index.reached, m.tasks.extra(rec).token)
 	}
-	scheduled := r.flags&flagScheduled != 0
-	if m.level < LevelUnreached || !scheduled && (m.level < levelUnreachedTime || r.cold == 0 && !o.isUnreached()) {
+
+	// Below levelUnreachedTime, only the tasks of schedules have a series.
+	scheduled := rec.flags&flagScheduled != 0
+	if m.level < LevelUnreached || !scheduled && m.level < levelUnreachedTime {
 		return
 	}
-	c, next := m.coldOf(r), Unreached{}
-	if o.isUnreached() {
-		next.Since = first(c.unreached.Since, m.now)
+	if !scheduled && rec.cold == 0 && !outcome.isUnreached() {
+		return // a task without cold fields has no series to end
+	}
+
+	cold := m.coldOf(rec)
+	var next Unreached // the zero value ends the series
+	if outcome.isUnreached() {
+		next.Since = first(cold.unreached.Since, m.now)
 		if m.level >= levelUnreachedTime {
 			next.Since = min(next.Since, m.now) // the clock may have been set back
 		}
-		next.Reason = cut(string(o.Data), maxUnreachedText)
+		next.Reason = cut(string(outcome.Data), maxUnreachedText)
 	}
-	if next != c.unreached {
-		c.unreached = next
-		m.touch(s, r)
-		m.setCold(r, c)
-		index.set(s, next.Since)
+
+	if next != cold.unreached {
+		cold.unreached = next
+		m.touch(slot, rec)
+		m.setCold(rec, cold)
+		index.set(slot, next.Since)
 	}
 }
 
 // endUnreached ends the series of a task whose attempt has timed out, and so has no outcome.
-func (m *Machine) endUnreached(s slot, r *record) {
+func (m *Machine) endUnreached(slot slot, rec *record) {
 	if m.level >= levelUnreachedTime {
-		m.noteUnreached(s, r, &Outcome{Kind: OutcomeFail})
+		m.noteUnreached(slot, rec, &Outcome{Kind: OutcomeFail})
 	}
 }
 
 // unreachedFor returns how long the series has lasted, or 0.
-func (m *Machine) unreachedFor(u Unreached) Duration {
-	if m.level < levelUnreachedTime || u.Since == 0 {
+func (m *Machine) unreachedFor(unreached Unreached) Duration {
+	if m.level < levelUnreachedTime || unreached.Since == 0 {
 		return 0
 	}
-	return max(m.now-u.Since, 0)
+	return max(m.now-unreached.Since, 0)
 }
 
+// isUnreached reports whether the outcome says that the task did not reach its handler.
 func (o *Outcome) isUnreached() bool { return o.Kind == OutcomeSnooze && len(o.Data) > 0 }
