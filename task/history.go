@@ -1,27 +1,36 @@
 package task
 
+// A task that finishes leaves memory and joins its queue's history, where it gets the next sequence
+// number. The history is in the state file. In memory, a queue keeps only the totals of consecutive
+// tasks, in blocks. Retention drops the oldest block by advancing a watermark, without visiting its
+// tasks.
+//
+// This file has archive, which adds a task, retain, which enforces the retention, and the deletion
+// of single tasks. history_recent.go reads the tasks that have not reached the state file yet.
+
 // history is the in-memory accounting of a queue's finished tasks: their number, size and age, in
 // blocks. The tasks themselves are on disk. Tasks below the watermark are no longer readable.
 type history struct {
-	first   uint64 // the watermark: the oldest sequence that is kept
-	next    uint64 // the sequence of the next task that finishes
-	bytes   uint64
-	blocks  []historyBlock  // the last one is open
-	erased  []sequenceRange // most recent deletions; from levelEraseOnce on
-	armed   Time            // time of the valid retention alarm, at or before the oldest block's deadline, or 0
-	trimmed bool            // the watermark moved since the last Freeze
+	first   uint64         // the watermark: the oldest sequence that is kept
+	next    uint64         // the sequence of the next task that finishes
+	bytes   uint64         // the size of the tasks in blocks
+	blocks  []historyBlock // oldest first; the last one is open
+	trimmed bool           // the watermark moved since the last Freeze
 
-	corrections []historyCorrection // oldest first
+	// armed is the time of the valid retention alarm, at or before the oldest block's deadline, or 0.
+	armed Time
 
-	holds indexed[*resultHold, bySequence] // of unfinished batches
+	erased      []sequenceRange                  // the most recent deletions; from levelEraseOnce on
+	corrections []historyCorrection              // oldest first
+	holds       indexed[*resultHold, bySequence] // of unfinished batches
 }
 
 // historyBlock is a run of finished tasks that is dropped as a whole.
 type historyBlock struct {
 	count uint64
 	bytes uint64
-	start Time
-	last  Time
+	start Time // when its first task finished
+	last  Time // when its last task finished
 }
 
 const (
@@ -44,64 +53,74 @@ func newHistory() history { return history{first: 1, next: 1} }
 const finishedOverhead = 16
 
 // archive appends a task that is finishing to its queue's history.
-func (m *Machine) archive(r *record, to State, worker string, result []byte) {
-	q := m.queueOf(r)
+func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
+	queue := m.queueOf(rec)
 	if to == Completed {
-		q.completed++
-		m.noteCompletion(r, q)
+		queue.completed++
+		m.noteCompletion(rec, queue)
 	} else {
-		q.cancelled++
+		queue.cancelled++
 	}
-	f := Finished{ID: r.id, Sequence: q.history.next}
-	m.scratch, f.missing = m.keepValues(m.appendFinished(m.scratch[:0], r, q, to, worker, result), r)
-	f.Record = m.dirty.copyBytes(m.scratch)
+
+	finished := Finished{ID: rec.id, Sequence: queue.history.next}
+	encoded := m.appendFinished(m.scratch[:0], rec, queue, to, worker, result)
+	m.scratch, finished.missing = m.keepValues(encoded, rec)
+	finished.Record = m.dirty.copyBytes(m.scratch)
+
 	switch {
-	case r.payload != 0:
-		f.Payload = m.dirty.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
-	case r.payloadLen > 0:
-		f.PayloadOnDisk = true
-		if r.flags&flagPayloadOnDisk == 0 {
-			f.PayloadFrom = m.coldOf(r).failure.ID
+	case rec.payload != 0:
+		finished.Payload = m.dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
+	case rec.payloadLen > 0:
+		finished.PayloadOnDisk = true
+		if rec.flags&flagPayloadOnDisk == 0 {
+			finished.PayloadFrom = m.coldOf(rec).failure.ID
 		}
 	}
-	size := uint64(f.recordBytes() + int(r.payloadLen) + finishedOverhead)
-	q.recent = append(q.recent, f)
-	m.recent.add(r.id, recentRef{queue: q.number, seq: f.Sequence})
+
+	size := uint64(finished.recordBytes() + int(rec.payloadLen) + finishedOverhead)
+	queue.recent = append(queue.recent, finished)
+	m.recent.add(rec.id, recentRef{queue: queue.number, seq: finished.Sequence})
 	m.dirty.bytes += int(size)
-	m.holdResult(r, q)
-	m.enterBlock(q, size)
-	m.retain(q)
-	for _, quota := range q.quotas {
-		m.trimHistory(quota, q)
+	m.holdResult(rec, queue)
+	m.enterBlock(queue, size)
+
+	m.retain(queue)
+	for _, quota := range queue.quotas {
+		m.trimHistory(quota, queue)
 	}
 }
 
 // enterBlock counts one more finished task of the given size.
-func (m *Machine) enterBlock(q *queue, size uint64) {
-	h := &q.history
-	h.next++
-	h.bytes += size
-	addUse(q.quotas, QuotaUse{HistoryBytes: size})
-	if n := len(h.blocks); n == 0 || m.blockIsFull(q, &h.blocks[n-1]) {
-		h.blocks = append(h.blocks, historyBlock{start: m.now})
+func (m *Machine) enterBlock(queue *queue, size uint64) {
+	history := &queue.history
+	history.next++
+	history.bytes += size
+	addUse(queue.quotas, QuotaUse{HistoryBytes: size})
+
+	if n := len(history.blocks); n == 0 || m.blockIsFull(queue, &history.blocks[n-1]) {
+		history.blocks = append(history.blocks, historyBlock{start: m.now})
 	}
-	b := &h.blocks[len(h.blocks)-1]
-	b.count++
-	b.bytes += size
-	b.last = m.now
-	if h.armed == 0 {
-		m.armRetention(q)
+	block := &history.blocks[len(history.blocks)-1]
+	block.count++
+	block.bytes += size
+	block.last = m.now
+
+	if history.armed == 0 {
+		m.armRetention(queue)
 	}
 }
 
-func (m *Machine) blockIsFull(q *queue, b *historyBlock) bool {
-	limit, span := uint64(maxBlockTasks), q.retentionAge()/blockParts
-	if h := &q.history; len(h.blocks) >= heldBlockParts && h.oldestIsHeld() {
+// blockIsFull reports whether the next finished task starts a new block.
+func (m *Machine) blockIsFull(queue *queue, block *historyBlock) bool {
+	history := &queue.history
+	limit := uint64(maxBlockTasks)
+	span := queue.retentionAge() / blockParts
+	if len(history.blocks) >= heldBlockParts && history.oldestIsHeld() {
 		span = max(span, MaxResultHoldAge/heldBlockParts)
-	} else if n := q.settings.RetentionTasks; n > 0 {
-		limit = min(limit, max(n/blockParts, 1))
+	} else if retained := queue.settings.RetentionTasks; retained > 0 {
+		limit = min(limit, max(retained/blockParts, 1))
 	}
-	return b.count >= limit || b.bytes >= q.blockBytes() || m.now-b.start >= span
+	return block.count >= limit || block.bytes >= queue.blockBytes() || m.now-block.start >= span
 }
 
 func (q *queue) retentionAge() Duration {
@@ -109,37 +128,51 @@ func (q *queue) retentionAge() Duration {
 }
 
 // retain advances the watermark past the blocks that exceed the retention by age, count or size.
-func (m *Machine) retain(q *queue) {
-	h, s := &q.history, &q.settings
-	maxBytes := first(s.RetentionBytes, defaultRetentionBytes)
-	for len(h.blocks) > 0 && !m.suspended() {
-		b := &h.blocks[0]
-		old := q.retentionDeadline() <= m.now
-		spare := len(h.blocks) > 1
-		many := spare && s.RetentionTasks > 0 && h.next-h.first-b.count >= s.RetentionTasks
-		large := spare && h.bytes > maxBytes
-		if h.oldestIsHeld() {
-			many, large = false, large && h.bytes-maxBytes > m.bounds.heldBytes
-		}
-		if !old && !many && !large {
-			break
-		}
-		m.dropOldestBlock(q)
+func (m *Machine) retain(queue *queue) {
+	history := &queue.history
+	for len(history.blocks) > 0 && !m.suspended() && m.exceedsRetention(queue) {
+		m.dropOldestBlock(queue)
 	}
-	if len(h.blocks) > 0 && h.armed == 0 {
-		m.armRetention(q)
+
+	if len(history.blocks) > 0 && history.armed == 0 {
+		m.armRetention(queue)
 	}
 }
 
-func (m *Machine) dropOldestBlock(q *queue) {
-	h := &q.history
-	b := &h.blocks[0]
-	h.first += b.count
-	h.bytes -= b.bytes
-	addUse(q.quotas, QuotaUse{HistoryBytes: b.bytes}.Negated())
-	h.blocks = h.blocks[1:]
-	h.trimmed = true
-	m.touchQueue(q)
+// exceedsRetention reports whether the oldest block of a queue's history is to be dropped. The
+// history must have a block.
+func (m *Machine) exceedsRetention(queue *queue) bool {
+	history := &queue.history
+	if queue.retentionDeadline() <= m.now {
+		return true
+	}
+	if len(history.blocks) == 1 {
+		return false // the open block is dropped only by age
+	}
+
+	// A block that an unfinished batch holds is exempt from the limit on the count, and may exceed
+	// the limit on the size by bounds.heldBytes.
+	maxBytes := first(queue.settings.RetentionBytes, defaultRetentionBytes)
+	tooLarge := history.bytes > maxBytes
+	if history.oldestIsHeld() {
+		return tooLarge && history.bytes-maxBytes > m.bounds.heldBytes
+	}
+
+	maxTasks := queue.settings.RetentionTasks
+	remaining := history.next - history.first - history.blocks[0].count
+	return tooLarge || maxTasks > 0 && remaining >= maxTasks
+}
+
+func (m *Machine) dropOldestBlock(queue *queue) {
+	history := &queue.history
+	block := &history.blocks[0]
+	history.first += block.count
+	history.bytes -= block.bytes
+	addUse(queue.quotas, QuotaUse{HistoryBytes: block.bytes}.Negated())
+
+	history.blocks = history.blocks[1:]
+	history.trimmed = true
+	m.touchQueue(queue)
 }
 
 // retentionDeadline returns when the oldest block expires.
@@ -151,16 +184,19 @@ func (q *queue) retentionDeadline() Time {
 	return at
 }
 
-func (m *Machine) armRetention(q *queue) {
-	q.history.armed = q.retentionDeadline()
-	m.alarms.push(alarm{at: q.history.armed, kind: alarmRetention, id: uint64(q.number)})
+// armRetention sets the alarm for the deadline of the oldest block.
+func (m *Machine) armRetention(queue *queue) {
+	queue.history.armed = queue.retentionDeadline()
+	m.alarms.push(alarm{at: queue.history.armed, kind: alarmRetention, id: uint64(queue.number)})
 }
 
 // rearmRetention invalidates a queue's retention alarm if, after a change of retention, the alarm
 // may fire too late. The next call of retain sets a new alarm.
-func (m *Machine) rearmRetention(q *queue) {
-	if h := &q.history; m.level < levelStableRetentionAlarm || len(h.blocks) == 0 || q.retentionDeadline() < h.armed {
-		h.armed = 0
+func (m *Machine) rearmRetention(queue *queue) {
+	history := &queue.history
+	isStable := m.level >= levelStableRetentionAlarm
+	if !isStable || len(history.blocks) == 0 || queue.retentionDeadline() < history.armed {
+		history.armed = 0
 	}
 }
 
@@ -170,27 +206,28 @@ func (m *Machine) rearmRetention(q *queue) {
 // deadline, and another member may have an earlier one. An alarm that precedes that deadline is
 // therefore set again, even if both times have passed. This rule makes all members trim at the same
 // point relative to the end of a Tick's budget.
-func (m *Machine) retentionAlarm(q *queue, firedAt Time) {
-	h := &q.history
+func (m *Machine) retentionAlarm(queue *queue, firedAt Time) {
+	history := &queue.history
 	if m.level >= levelStableRetentionAlarm {
-		if firedAt != h.armed {
+		if firedAt != history.armed {
 			return
 		}
-		if len(h.blocks) > 0 && q.retentionDeadline() > firedAt {
-			m.armRetention(q)
+		if len(history.blocks) > 0 && queue.retentionDeadline() > firedAt {
+			m.armRetention(queue)
 			return
 		}
 	}
-	h.armed = 0
-	m.retain(q)
+
+	history.armed = 0
+	m.retain(queue)
 }
 
 // eraseFinished deletes a finished task, whether it is on disk or still in memory.
-func (m *Machine) eraseFinished(q *queue, f FinishedRef) {
-	m.dirty.erased = append(m.dirty.erased, f)
-	m.recent.erase(f.ID)
-	q.deleted++
-	m.touchQueue(q)
+func (m *Machine) eraseFinished(queue *queue, finished FinishedRef) {
+	m.dirty.erased = append(m.dirty.erased, finished)
+	m.recent.erase(finished.ID)
+	queue.deleted++
+	m.touchQueue(queue)
 }
 
 // recentRef locates a finished task that is not yet committed to disk.
@@ -208,12 +245,14 @@ type recentIndex struct {
 
 func newRecentIndex() recentIndex {
 	return recentIndex{
-		current: map[ID]recentRef{}, frozen: map[ID]recentRef{},
-		erased: map[ID]struct{}{}, erasingFrozen: map[ID]struct{}{},
+		current:       map[ID]recentRef{},
+		frozen:        map[ID]recentRef{},
+		erased:        map[ID]struct{}{},
+		erasingFrozen: map[ID]struct{}{},
 	}
 }
 
-func (x *recentIndex) add(id ID, f recentRef) { x.current[id] = f }
+func (x *recentIndex) add(id ID, ref recentRef) { x.current[id] = ref }
 
 func (x *recentIndex) erase(id ID) {
 	delete(x.current, id)
@@ -222,18 +261,21 @@ func (x *recentIndex) erase(id ID) {
 }
 
 func (x *recentIndex) get(id ID) (recentRef, bool) {
-	if f, ok := x.current[id]; ok {
-		return f, true
+	if ref, ok := x.current[id]; ok {
+		return ref, true
 	}
-	f, ok := x.frozen[id]
-	return f, ok
+	ref, ok := x.frozen[id]
+	return ref, ok
 }
 
+// freeze moves the current changes to the frozen checkpoint. The maps that it swaps in were emptied
+// by committed.
 func (x *recentIndex) freeze() {
 	x.current, x.frozen = x.frozen, x.current
 	x.erased, x.erasingFrozen = x.erasingFrozen, x.erased
 }
 
+// committed forgets the changes of the frozen checkpoint, which the state file has.
 func (x *recentIndex) committed() {
 	clear(x.frozen)
 	clear(x.erasingFrozen)
@@ -242,9 +284,9 @@ func (x *recentIndex) committed() {
 // Erased reports whether a finished task was deleted by an entry that the state file does not
 // include yet.
 func (m *Machine) Erased(id ID) bool {
-	_, now := m.recent.erased[id]
+	_, current := m.recent.erased[id]
 	_, frozen := m.recent.erasingFrozen[id]
-	return now || frozen
+	return current || frozen
 }
 
 // sequenceRange is the half-open range [first, next) of history sequences.
@@ -257,27 +299,30 @@ const maxErased = 1024
 // only recent deletions is enough: a proposer looks the task up first, so a duplicate arises only
 // from a deletion that is applied between that lookup and the proposer's command.
 func (h *history) erase(sequence uint64) bool {
-	for _, e := range h.erased {
-		if e.first <= sequence && sequence < e.next {
+	for _, erased := range h.erased {
+		if erased.first <= sequence && sequence < erased.next {
 			return false
 		}
 	}
-	if n := len(h.erased); n > 0 && h.erased[n-1].next == sequence { // bulk operations delete consecutive sequences
+
+	// Bulk operations delete consecutive sequences, which extend the last range.
+	if n := len(h.erased); n > 0 && h.erased[n-1].next == sequence {
 		h.erased[n-1].next++
 		return true
 	}
+
 	if len(h.erased) == maxErased {
 		h.erased = append(h.erased[:0], h.erased[1:]...)
 	}
-	h.erased = append(h.erased, sequenceRange{sequence, sequence + 1})
+	h.erased = append(h.erased, sequenceRange{first: sequence, next: sequence + 1})
 	return true
 }
 
 func (h *history) appendErased(b []byte) []byte {
 	b = appendUint(b, uint64(len(h.erased)))
-	for _, e := range h.erased {
-		b = appendUint(b, e.first)
-		b = appendUint(b, e.next-e.first)
+	for _, erased := range h.erased {
+		b = appendUint(b, erased.first)
+		b = appendUint(b, erased.next-erased.first)
 	}
 	return b
 }
@@ -287,9 +332,9 @@ func (h *history) readErased(r *reader) {
 	for i := range h.erased {
 		first := r.uint()
 		length := r.uint()
-		e := sequenceRange{first: first, next: first + length}
-		h.erased[i] = e
-		if e.first >= e.next || e.next > h.next {
+		erased := sequenceRange{first: first, next: first + length}
+		h.erased[i] = erased
+		if erased.first >= erased.next || erased.next > h.next {
 			r.fail()
 		}
 	}
@@ -312,23 +357,25 @@ type EncodedTask struct {
 
 // ReadHeadline decodes only the start of a history record, which is enough for a search to reject
 // most records.
-func ReadHeadline(b []byte) (h Headline, err error) {
+func ReadHeadline(b []byte) (headline Headline, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
-		return h, errCorrupt
+		return headline, errCorrupt
 	}
-	h.State = State(r.byteMax(byte(stateCount - 1)))
+
+	headline.State = State(r.byteMax(byte(stateCount - 1)))
 	r.byte() // reason
-	h.Priority = r.byte()
+	headline.Priority = r.byte()
 	r.byte() // worker deaths
 	r.byte() // maximum worker deaths
-	h.ID = ID(r.uint())
-	r.uint() // queue number
-	r.uint() // history sequence
-	r.string()
-	h.Kind = r.string()
-	if r.bad || !h.State.Finished() {
-		return h, errCorrupt
+	headline.ID = ID(r.uint())
+	r.uint()   // queue number
+	r.uint()   // history sequence
+	r.string() // queue name
+	headline.Kind = r.string()
+
+	if r.bad || !headline.State.Finished() {
+		return headline, errCorrupt
 	}
-	return h, nil
+	return headline, nil
 }

@@ -7,6 +7,14 @@ import (
 	"strings"
 )
 
+// A Request wraps a command with a request ID, which makes a retry safe. The machine records the
+// response to the first request with an ID, and replays it for a later one instead of applying the
+// command again. Responses are dropped oldest first, by age, by count or by eviction, and
+// MayHaveForgotten tells a caller whether a retry is too late.
+//
+// A request ID can have an owner, so that different callers can use the same ID. A response without
+// an owner is shared. Producers (producer.go) are the other way to identify a request.
+
 const (
 	// requestTTL is how long the response to a request ID is kept.
 	requestTTL = 24 * 3600 * second
@@ -19,21 +27,23 @@ const (
 // requestLog holds the responses to requests with a request ID, in order of arrival.
 type requestLog struct {
 	byID    map[string]uint64    // sequence by request key
-	entries series[requestEntry] // in order of arrival; the field first is the sequence of entries[0]
-	first   uint64
-	bytes   int      // estimated memory of the entries
-	limit   int      // maxRequests, except in tests
+	entries series[requestEntry] // in order of arrival
+	first   uint64               // the sequence of the first of entries
+	bytes   int                  // estimated memory of the entries
+	limit   int                  // maxRequests, except in tests
+
 	saved   uint64   // lower sequences are in the state file or in a pending checkpoint
 	deleted []uint64 // dropped sequences that must be deleted from the state file
 
 	evictedUntil Time // time of the newest request that EvictFinished has dropped, or 0
 }
 
+// requestEntry is a recorded response.
 type requestEntry struct {
-	id    string
+	id    string // see Request.appendKey
 	at    Time
 	code  Code
-	items []byte
+	items []byte // encoded by appendItems
 }
 
 func newRequestLog() requestLog {
@@ -43,8 +53,10 @@ func newRequestLog() requestLog {
 // end returns the sequence of the next request.
 func (l *requestLog) end() uint64 { return l.first + uint64(l.entries.len()) }
 
+// requestKey returns the key of a recorded response in the state file.
 func requestKey(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
 
+// next returns when the oldest response expires.
 func (l *requestLog) next() (Time, bool) {
 	if l.entries.len() == 0 {
 		return 0, false
@@ -52,10 +64,11 @@ func (l *requestLog) next() (Time, bool) {
 	return after(l.entries.at(0).at, requestTTL), true
 }
 
-func (l *requestLog) add(e requestEntry) {
-	l.byID[e.id] = l.first + uint64(l.entries.len())
-	l.entries.push(e)
-	l.bytes += e.size()
+// add records a response, and drops the oldest one if the log is full.
+func (l *requestLog) add(entry requestEntry) {
+	l.byID[entry.id] = l.end()
+	l.entries.push(entry)
+	l.bytes += entry.size()
 	if l.entries.len() > l.limit {
 		l.drop()
 	}
@@ -64,19 +77,25 @@ func (l *requestLog) add(e requestEntry) {
 // MayHaveForgotten reports whether a request without a recorded response may nevertheless have been
 // applied at or after since.
 func (m *Machine) MayHaveForgotten(id string, since Time) bool {
-	l := &m.requests
-	if _, there := l.byID[id]; there {
+	log := &m.requests
+	if _, recorded := log.byID[id]; recorded {
 		return false
 	}
-	if l.evictedUntil != 0 && since <= l.evictedUntil {
+	if log.evictedUntil != 0 && since <= log.evictedUntil {
 		return true
 	}
+
 	// Requests dropped for the count limit are older than all retained ones. Once a retained request
 	// expires by age, the log is no longer full. By then the TTL of those dropped requests has
 	// elapsed too, so the comparison with requestTTL covers them.
-	return since < m.now-requestTTL || l.entries.len() == l.limit && since <= l.entries.at(0).at
+	if since < m.now-requestTTL {
+		return true
+	}
+	isFull := log.entries.len() == log.limit
+	return isFull && since <= log.entries.at(0).at
 }
 
+// drop removes the oldest response.
 func (l *requestLog) drop() {
 	delete(l.byID, l.entries.at(0).id)
 	l.bytes -= l.entries.at(0).size()
@@ -87,6 +106,7 @@ func (l *requestLog) drop() {
 	l.first++
 }
 
+// expire drops up to limit responses whose TTL has passed.
 func (l *requestLog) expire(now Time, limit int) {
 	for range limit {
 		if at, ok := l.next(); !ok || at > now {
@@ -99,44 +119,74 @@ func (l *requestLog) expire(now Time, limit int) {
 // isRefusal reports whether no part of a command succeeded. A retry of such a command is applied
 // again: the cause of the refusal may be gone, and there is no effect to duplicate.
 func (r *Result) isRefusal() bool {
-	done := func(i Item) bool { return i.Code.Err() == nil }
-	return r.Code.Err() != nil || len(r.Items) > 0 && !slices.ContainsFunc(r.Items, done)
+	if r.Code.Err() != nil {
+		return true
+	}
+	succeeded := func(item Item) bool { return item.Code.Err() == nil }
+	return len(r.Items) > 0 && !slices.ContainsFunc(r.Items, succeeded)
 }
 
-func (*Request) opcode() opcode      { return opRequest }
-func (c *Request) level() uint32     { return max(LevelOf(c.Command), ownerLevel(c.Owner)) }
-func (c *Request) creates() creation { return c.Command.creates() }
-func (c *Request) needs(w *needWalk) { c.Command.needs(w) }
+// Request implements Command.
+
+func (*Request) opcode() opcode         { return opRequest }
+func (c *Request) level() uint32        { return max(LevelOf(c.Command), ownerLevel(c.Owner)) }
+func (c *Request) creates() creation    { return c.Command.creates() }
+func (c *Request) needs(walk *needWalk) { c.Command.needs(walk) }
 
 // apply executes the command, or replays the response that is recorded for its request ID.
 func (c *Request) apply(m *Machine) Result {
-	if e := m.recorded(c); e != nil {
-		return m.replayRequest(e, m.wantResults)
+	if entry := m.recorded(c); entry != nil {
+		return m.replayRequest(entry, m.wantResults)
 	}
-	res := m.execute(c.Command)
-	if res.Code != ResolveAgain && (m.level < levelRetryRefusedRequest || !res.isRefusal()) {
-		e := requestEntry{id: c.key(), at: m.now, code: res.Code, items: appendItems(nil, res.Items)}
-		m.requests.add(e)
+
+	result := m.execute(c.Command)
+	if result.Code == ResolveAgain || m.level >= levelRetryRefusedRequest && result.isRefusal() {
+		return result // a retry is applied again
 	}
-	return res
+	m.requests.add(requestEntry{
+		id:    c.key(),
+		at:    m.now,
+		code:  result.Code,
+		items: appendItems(nil, result.Items),
+	})
+	return result
 }
 
-func (m *Machine) replayRequest(e *requestEntry, want bool) Result {
-	items, err := readItems(e.items)
+// replayRequest returns a recorded response. If wantResults is set, the response to a Lease
+// includes the tasks that are still leased under the recorded tokens.
+func (m *Machine) replayRequest(entry *requestEntry, wantResults bool) Result {
+	items, err := readItems(entry.items)
 	if err != nil {
 		panic("task: cannot decode a recorded response")
 	}
-	res := Result{Code: e.code, Items: items, Replayed: true}
-	if !want {
-		return res
+
+	result := Result{Code: entry.code, Items: items, Replayed: true}
+	if !wantResults {
+		return result
 	}
-	results := map[ID][]byte{}
-	for _, it := range items { // for a Lease, return the tasks that are still leased
-		if s := m.index.get(it.ID); it.State == Running && s != 0 && m.heldUnder(m.tasks.at(s), it.Other) {
-			res.Leased = append(res.Leased, m.leased(m.tasks.at(s), results, true))
+
+	parentResults := map[ID][]byte{}
+	for _, item := range items {
+		if rec := m.stillLeased(item); rec != nil {
+			lease := m.leased(rec, parentResults, true /* redelivered */)
+			result.Leased = append(result.Leased, lease)
 		}
 	}
-	return res
+	return result
+}
+
+// stillLeased returns the task of an item in the response to a Lease, or nil if that lease has
+// ended. The item's Other is the token.
+func (m *Machine) stillLeased(item Item) *record {
+	slot := m.index.get(item.ID)
+	if slot == 0 || item.State != Running {
+		return nil
+	}
+	rec := m.tasks.at(slot)
+	if !m.heldUnder(rec, item.Other) {
+		return nil
+	}
+	return rec
 }
 
 // ownerMark encloses the owner in the key of a recorded response. Request IDs are UTF-8, in which
@@ -160,37 +210,43 @@ func (c *Request) appendKey(b []byte) []byte {
 func (c *Request) key() string { return string(c.appendKey(make([]byte, 0, requestKeyBuffer))) }
 
 // recorded returns the response that the request would replay, or nil.
-func (m *Machine) recorded(c *Request) *requestEntry {
-	l := &m.requests
-	if seq, ok := l.byID[string(c.appendKey(make([]byte, 0, requestKeyBuffer)))]; ok {
-		return l.entries.at(int(seq - l.first))
+func (m *Machine) recorded(request *Request) *requestEntry {
+	log := &m.requests
+	key := request.appendKey(make([]byte, 0, requestKeyBuffer))
+	if sequence, ok := log.byID[string(key)]; ok {
+		return log.entries.at(int(sequence - log.first))
 	}
-	if c.Owner == "" || c.SkipShared {
+
+	// A request with an owner can also replay the shared response.
+	if request.Owner == "" || request.SkipShared {
 		return nil
 	}
-	if seq, ok := l.byID[c.ID]; ok && !m.sharedWithOtherSession(c) {
-		return l.entries.at(int(seq - l.first))
+	if sequence, ok := log.byID[request.ID]; ok && !m.sharedWithOtherSession(request) {
+		return log.entries.at(int(sequence - log.first))
 	}
 	return nil
 }
 
 // sharedWithOtherSession reports whether replaying the shared response to a Lease would hand out
 // the tasks of another session.
-func (m *Machine) sharedWithOtherSession(c *Request) bool {
-	lease, ok := c.Command.(*Lease)
-	return ok && slices.ContainsFunc(m.SharedResponse(c.ID), func(it Item) bool {
-		s := m.index.get(it.ID)
-		return s != 0 && it.State == Running && m.heldUnder(m.tasks.at(s), it.Other) && m.sessions.all[m.tasks.at(s).owner].id != lease.Session
+func (m *Machine) sharedWithOtherSession(request *Request) bool {
+	lease, ok := request.Command.(*Lease)
+	if !ok {
+		return false
+	}
+	return slices.ContainsFunc(m.SharedResponse(request.ID), func(item Item) bool {
+		rec := m.stillLeased(item)
+		return rec != nil && m.sessions.all[rec.owner].id != lease.Session
 	})
 }
 
 // HasResponse reports whether the request would be replayed instead of applied.
-func (m *Machine) HasResponse(c *Request) bool { return m.recorded(c) != nil }
+func (m *Machine) HasResponse(request *Request) bool { return m.recorded(request) != nil }
 
 // RecordedItems returns the items of the response that the request would replay, if there is one.
-func (m *Machine) RecordedItems(c *Request) []Item {
-	if e := m.recorded(c); e != nil {
-		return m.replayRequest(e, false).Items
+func (m *Machine) RecordedItems(request *Request) []Item {
+	if entry := m.recorded(request); entry != nil {
+		return m.replayRequest(entry, false /* wantResults */).Items
 	}
 	return nil
 }
@@ -209,6 +265,7 @@ func (p *producer) claim(owner string) bool {
 	return owner == "" || owner == p.owner
 }
 
+// ownerLevel returns the feature level that a command with the given owner requires.
 func ownerLevel(owner string) uint32 {
 	if owner == "" {
 		return BaseLevel
@@ -239,25 +296,33 @@ func (r *reader) owner() string {
 
 // RequestBegun reports whether a command, or another part of the same enqueue request, has been
 // applied and is still remembered.
-func (m *Machine) RequestBegun(c Command) bool {
-	if _, ok := c.(*AuditGroup); ok { // the result depends only on the commands of the group
+func (m *Machine) RequestBegun(cmd Command) bool {
+	if _, ok := cmd.(*AuditGroup); ok { // the result depends only on the commands of the group
 		return true
 	}
-	e, _ := Inner(c).(*Enqueue)
-	if e != nil && e.Producer != 0 {
-		p := m.producers[e.Producer]
-		return p != nil && (e.Sequence < p.floor || len(p.responses[e.Sequence]) > 0)
+
+	enqueue, _ := Inner(cmd).(*Enqueue)
+	if enqueue != nil && enqueue.Producer != 0 {
+		producer := m.producers[enqueue.Producer]
+		if producer == nil {
+			return false
+		}
+		return enqueue.Sequence < producer.floor || len(producer.responses[enqueue.Sequence]) > 0
 	}
-	if a, ok := c.(*Audited); ok {
-		c = a.Command
+
+	if audited, ok := cmd.(*Audited); ok {
+		cmd = audited.Command
 	}
-	r, ok := c.(*Request)
+	request, ok := cmd.(*Request)
 	if !ok {
 		return false
 	}
-	first := *r
-	if e != nil && e.Part > 0 { // a later part's ID is the first part's ID, followed by "#" and the part's number
-		first.ID = strings.TrimSuffix(r.ID, "#"+strconv.FormatUint(uint64(e.Part), 10))
+
+	firstPart := *request
+	if enqueue != nil && enqueue.Part > 0 {
+		// A later part's ID is the first part's ID, followed by "#" and the part's number.
+		suffix := "#" + strconv.FormatUint(uint64(enqueue.Part), 10)
+		firstPart.ID = strings.TrimSuffix(request.ID, suffix)
 	}
-	return m.HasResponse(r) || m.HasResponse(&first)
+	return m.HasResponse(request) || m.HasResponse(&firstPart)
 }

@@ -1,5 +1,14 @@
 package task
 
+// The machine has no clock, so work that depends on time waits for a Tick. NextTimer tells the
+// leader when to propose one. A Tick also continues work that is too large for one command, such as
+// a purge. Machine.budget bounds the work of one log entry.
+//
+// This file has the Tick command and the heap of task timers. Alarms (alarm.go) serve other
+// deadlines, such as that of a queue's history.
+
+// Tick implements Command.
+
 func (*Tick) opcode() opcode    { return opTick }
 func (*Tick) level() uint32     { return BaseLevel }
 func (*Tick) creates() creation { return creation{} }
@@ -13,16 +22,28 @@ func (*Tick) apply(m *Machine) Result {
 	if m.suspended() {
 		return Result{}
 	}
+
 	m.stepCascades()
 	m.stepAbandoned()
 	m.stepTimers()
-	for len(m.purges) > 0 && m.budget > 0 && m.stepPurge() {
+	for len(m.purges) > 0 && m.budget > 0 {
+		if !m.stepPurge() {
+			break
+		}
 	}
 	m.stepSchedules()
-	for len(m.workflows.cancelling) > 0 && m.budget > 0 && m.stepWorkflowCancel() {
+
+	for len(m.workflows.cancelling) > 0 && m.budget > 0 {
+		if !m.stepWorkflowCancel() {
+			break
+		}
 	}
-	for len(m.batches.cancelling) > 0 && m.budget > 0 && m.stepBatchCancel() {
+	for len(m.batches.cancelling) > 0 && m.budget > 0 {
+		if !m.stepBatchCancel() {
+			break
+		}
 	}
+
 	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
 	m.stepRoomWaiters(m.bounds.transitions)
 	m.stepAlarms()
@@ -32,49 +53,53 @@ func (*Tick) apply(m *Machine) Result {
 	return Result{}
 }
 
+// stepTimers fires the due timers of tasks, earliest first, within the budget.
 func (m *Machine) stepTimers() {
 	for m.budget > 0 {
-		t, ok := m.timers.next()
-		if !ok || t.at > m.now {
+		timer, ok := m.timers.next()
+		if !ok || timer.at > m.now {
 			return
 		}
 		m.budget--
-		m.fire(t.slot, m.tasks.at(t.slot))
+		m.fire(timer.slot, m.tasks.at(timer.slot))
 	}
 }
 
 // fire handles a task's due timer.
-func (m *Machine) fire(s slot, r *record) {
-	x := m.tasks.extra(r)
+func (m *Machine) fire(slot slot, rec *record) {
+	extra := m.tasks.extra(rec)
+	swept := m.sweep(slot, rec)
 	switch {
-	case m.sweep(s, r):
-	case waits(r.state) && m.hasGivenUp(r):
-		m.expireTask(s, r)
-	case x.reason.Suspended():
-		m.expireEntries(s, r)
-		m.resumeIfReady(s, r)
-	case r.state == Running:
-		m.timedOut(s, r)
-	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // the task was leased before the cluster reached that level
-		m.touch(s, r)
-		m.tasks.extend(r).expires = 0
-		m.timers.set(s, m.deadline(r))
-	case x.expires != 0 && x.expires <= m.now:
-		m.expireTask(s, r)
-	case r.state == Pending:
-		m.unreserve(s, r)
+	case swept:
+		// The sweep has deleted or cancelled the task.
+	case waits(rec.state) && m.hasGivenUp(rec):
+		m.expireTask(slot, rec)
+	case extra.reason.Suspended():
+		m.expireEntries(slot, rec)
+		m.resumeIfReady(slot, rec)
+	case rec.state == Running:
+		m.timedOut(slot, rec)
+	case extra.expires != 0 && extra.token != 0 && m.level >= levelTTLEndsAtLease:
+		// The task was leased before the cluster reached that level, so it still has its TTL.
+		m.touch(slot, rec)
+		m.tasks.extend(rec).expires = 0
+		m.timers.set(slot, m.deadline(rec))
+	case extra.expires != 0 && extra.expires <= m.now:
+		m.expireTask(slot, rec)
+	case rec.state == Pending:
+		m.unreserve(slot, rec)
 	default:
-		m.toPending(s, r)
+		m.toPending(slot, rec)
 	}
 }
 
 // expireTask ends a task whose TTL or GiveUpAfter period has passed, and returns its new state.
-func (m *Machine) expireTask(s slot, r *record) State {
-	if m.continuesOutage(r) {
-		m.toFinished(s, r, Cancelled, ReasonExpired, nil)
+func (m *Machine) expireTask(slot slot, rec *record) State {
+	if m.continuesOutage(rec) {
+		m.toFinished(slot, rec, Cancelled, ReasonExpired, nil)
 		return Cancelled
 	}
-	m.toDeadLetter(s, r, ReasonExpired)
+	m.toDeadLetter(slot, rec, ReasonExpired)
 	return DeadLetter
 }
 
@@ -84,19 +109,22 @@ func (m *Machine) NextTimer() (Time, bool) {
 	if m.suspended() || m.RewindingTime() {
 		return 0, false
 	}
-	next, found := Time(0), len(m.alarms) > 0
+
+	var next Time
+	found := len(m.alarms) > 0
 	if found {
 		next = m.alarms[0].at
 	}
+
 	for i := range recordKinds {
-		k := &recordKinds[i]
-		if k.busy != nil && k.busy(m) {
+		kind := &recordKinds[i]
+		if kind.busy != nil && kind.busy(m) {
 			return m.now, true
 		}
-		if k.next == nil {
+		if kind.next == nil {
 			continue
 		}
-		if at, ok := k.next(m); ok && (!found || at < next) {
+		if at, ok := kind.next(m); ok && (!found || at < next) {
 			next, found = at, true
 		}
 	}
@@ -107,6 +135,7 @@ func (m *Machine) NextTimer() (Time, bool) {
 // line.
 const timerArity = 4
 
+// timer is an entry of the timer heap.
 type timer struct {
 	at    Time
 	slot  slot
@@ -129,66 +158,73 @@ func (t *timers) less(a, b timer) bool {
 	return t.tasks.at(a.slot).id < t.tasks.at(b.slot).id
 }
 
-func (t *timers) place(i int, v timer) {
-	*t.heap.at(i) = v
-	t.tasks.extras.at(v.extra).timer = uint32(i + 1)
+// place stores a timer at a position of the heap, and records that position in the task's extra.
+func (t *timers) place(i int, moved timer) {
+	*t.heap.at(i) = moved
+	t.tasks.extras.at(moved.extra).timer = uint32(i + 1)
 }
 
+// up moves the timer at a position toward the root until the heap is in order.
 func (t *timers) up(i int) {
-	v := *t.heap.at(i)
+	moved := *t.heap.at(i)
 	for i > 0 {
 		parent := (i - 1) / timerArity
-		if !t.less(v, *t.heap.at(parent)) {
+		if !t.less(moved, *t.heap.at(parent)) {
 			break
 		}
 		t.place(i, *t.heap.at(parent))
 		i = parent
 	}
-	t.place(i, v)
+	t.place(i, moved)
 }
 
+// down moves the timer at a position toward the leaves until the heap is in order.
 func (t *timers) down(i int) {
-	v := *t.heap.at(i)
+	moved := *t.heap.at(i)
 	for {
 		first := i*timerArity + 1
 		if first >= t.heap.len() {
 			break
 		}
+
 		least := first
-		for c := first + 1; c < min(first+timerArity, t.heap.len()); c++ {
-			if t.less(*t.heap.at(c), *t.heap.at(least)) {
-				least = c
+		for child := first + 1; child < min(first+timerArity, t.heap.len()); child++ {
+			if t.less(*t.heap.at(child), *t.heap.at(least)) {
+				least = child
 			}
 		}
-		if !t.less(*t.heap.at(least), v) {
+
+		if !t.less(*t.heap.at(least), moved) {
 			break
 		}
 		t.place(i, *t.heap.at(least))
 		i = least
 	}
-	t.place(i, v)
+	t.place(i, moved)
 }
 
 // set sets a task's timer, or clears it if at is 0.
-func (t *timers) set(s slot, at Time) {
-	r := t.tasks.at(s)
+func (t *timers) set(slot slot, at Time) {
+	rec := t.tasks.at(slot)
 	if at == 0 {
-		t.clear(r)
+		t.clear(rec)
 		return
 	}
-	x := t.tasks.extend(r)
-	if x.timer == 0 {
-		t.heap.push(timer{at: at, slot: s, extra: r.extra})
+
+	extra := t.tasks.extend(rec)
+	if extra.timer == 0 {
+		t.heap.push(timer{at: at, slot: slot, extra: rec.extra})
 		t.up(t.heap.len() - 1)
 		return
 	}
-	i := int(x.timer - 1)
-	v := t.heap.at(i)
-	if v.at == at {
+
+	i := int(extra.timer - 1)
+	current := t.heap.at(i)
+	if current.at == at {
 		return
 	}
-	earlier := at < v.at
-	v.at = at
+	earlier := at < current.at
+	current.at = at
 	if earlier {
 		t.up(i)
 	} else {
@@ -196,17 +232,21 @@ func (t *timers) set(s slot, at Time) {
 	}
 }
 
-func (t *timers) clear(r *record) {
-	x := t.tasks.extra(r)
-	if x.timer == 0 {
+// clear removes a task's timer, if it has one.
+func (t *timers) clear(rec *record) {
+	extra := t.tasks.extra(rec)
+	if extra.timer == 0 {
 		return
 	}
-	i := int(x.timer - 1)
-	x.timer = 0
+
+	i := int(extra.timer - 1)
+	extra.timer = 0
 	moved := t.heap.pop()
 	if i == t.heap.len() {
 		return
 	}
+
+	// The last timer fills the gap, and may belong above or below it.
 	t.place(i, moved)
 	t.up(i)
 	t.down(int(t.tasks.extras.at(moved.extra).timer - 1))

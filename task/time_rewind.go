@@ -6,6 +6,11 @@ import (
 	"slices"
 )
 
+// This file has the commands that rewind the state time. A rewind visits the records in phases, and
+// in each phase by ascending key. Its phase and cursor are part of the state, so it continues after
+// a restart or a change of leader. Each kind of record supplies a rewinder in its row of
+// recordKinds, and time_shift.go has the rules for correcting one time.
+
 // RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime
 // commands then correct the stored times. Until the last of them, the state time stands still and
 // all other commands are refused with TimeRewinding. No record is therefore written with the new
@@ -54,8 +59,9 @@ func (c *StepRewindTime) decode(r *reader) {
 // StepsRewindTime reports whether a log entry contains a StepRewindTime. Its timestamp may be
 // earlier than those of the entries before it.
 func StepsRewindTime(entry []byte) bool {
-	_, cs, err := readEntry(entry, nil)
-	return err == nil && slices.ContainsFunc(cs, func(c Command) bool { return c.opcode() == opStepRewindTime })
+	_, commands, err := readEntry(entry, nil)
+	isStep := func(cmd Command) bool { return cmd.opcode() == opStepRewindTime }
+	return err == nil && slices.ContainsFunc(commands, isStep)
 }
 
 // rewindPhase is the kind of record that a rewind is correcting. The numbers are part of the state
@@ -91,6 +97,7 @@ type timeRewind struct {
 	keys []recordKey // cache of the phase's records after cursor, by ascending key; not replicated
 }
 
+// numberKey turns a number into a cursor key with the same order. keyNumber is its inverse.
 func numberKey(n uint64) (key uniqueKey) {
 	binary.BigEndian.PutUint64(key[:], n)
 	return key
@@ -113,6 +120,7 @@ func (w *timeRewind) read(r *reader) {
 	w.began = r.int()
 	cursor := r.bytes()
 	copy(w.cursor[:], cursor)
+
 	if len(cursor) > len(w.cursor) || w.phase == notRewinding || w.to <= 0 || w.by <= 0 {
 		r.fail()
 	}
@@ -124,24 +132,34 @@ func (m *Machine) RewindingTime() bool { return m.timeRewind.phase != notRewindi
 // TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the
 // next step needs a FirstTick.
 func (m *Machine) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
-	w := &m.timeRewind
-	if w.phase != rewindSchedules {
-		return w.to, nil
+	rewind := &m.timeRewind
+	if rewind.phase != rewindSchedules {
+		return rewind.to, nil
 	}
-	rest := m.schedules.sorted[min(keyNumber(w.cursor), uint64(len(m.schedules.sorted))):]
-	for _, s := range rest[:min(limit, len(rest))] {
-		schedules = append(schedules, DueSchedule{Name: s.name, Spec: s.spec, Nominal: s.next, Due: s.due})
+
+	// In this phase, the cursor is the number of schedules that have been corrected.
+	done := min(keyNumber(rewind.cursor), uint64(len(m.schedules.sorted)))
+	rest := m.schedules.sorted[done:]
+	for _, schedule := range rest[:min(limit, len(rest))] {
+		schedules = append(schedules, DueSchedule{
+			Name:    schedule.name,
+			Spec:    schedule.spec,
+			Nominal: schedule.next,
+			Due:     schedule.due,
+		})
 	}
-	return w.to, schedules
+	return rewind.to, schedules
 }
 
 // allowedWhileRewinding reports whether a command may be applied during a rewind.
-func allowedWhileRewinding(c Command) bool {
-	if c, ok := c.(*AdvanceCounters); ok { // a new leader's first command
-		return c.level() >= LevelClockIDs
+func allowedWhileRewinding(cmd Command) bool {
+	if advance, ok := cmd.(*AdvanceCounters); ok { // a new leader's first command
+		return advance.level() >= LevelClockIDs
 	}
-	return c.opcode() == opStepRewindTime || c.opcode() == opChecksum
+	return cmd.opcode() == opStepRewindTime || cmd.opcode() == opChecksum
 }
+
+// RewindTime implements Command.
 
 func (*RewindTime) opcode() opcode    { return opRewindTime }
 func (*RewindTime) level() uint32     { return LevelRewindTime }
@@ -155,30 +173,42 @@ func (c *RewindTime) apply(m *Machine) Result {
 	case c.To >= m.now:
 		return Result{Code: WrongState}
 	}
-	s := shift{to: c.To, by: m.now - c.To}
+
+	shift := shift{to: c.To, by: m.now - c.To}
 	jump := first(m.jump, m.now)
 	if m.level >= LevelJumps {
-		s.floor = s.deadline(jump)
+		shift.floor = shift.deadline(jump)
 	}
-	m.timeRewind, m.jump = timeRewind{shift: s, phase: rewindQueues, began: jump}, 0
-	if i := slices.IndexFunc(m.audit.entries, func(e auditEntry) bool { return e.at > s.to }); i >= 0 {
+	m.timeRewind = timeRewind{shift: shift, phase: rewindQueues, began: jump}
+	m.jump = 0
+
+	// An audit entry from after the target shows that the time was already wrong then.
+	afterTarget := func(entry auditEntry) bool { return entry.at > shift.to }
+	if i := slices.IndexFunc(m.audit.entries, afterTarget); i >= 0 {
 		m.timeRewind.began = min(jump, m.audit.entries[i].at)
 	}
+
 	// Request IDs that expired under the wrong time are gone, so a retry from that period must still
 	// fail as possibly forgotten.
-	m.requests.evictedUntil = max(s.past(m.requests.evictedUntil), min(m.now-requestTTL, s.to))
-	m.suspension.Since = s.past(m.suspension.Since)
-	m.expiry.rewind(s.to)
+	expiredUntil := min(m.now-requestTTL, shift.to)
+	m.requests.evictedUntil = max(shift.past(m.requests.evictedUntil), expiredUntil)
+
+	m.suspension.Since = shift.past(m.suspension.Since)
+	m.expiry.rewind(shift.to)
 	if m.archived.Index != 0 {
-		m.archived.At = s.past(m.archived.At)
+		m.archived.At = shift.past(m.archived.At)
 		m.dirty.markID(KindArchived, archivedID)
 	}
-	if t := m.events.tally; t != nil {
-		t.stepEnd, t.SinceTime = 0, min(t.SinceTime, s.to)
+	if tally := m.events.tally; tally != nil {
+		tally.stepEnd = 0
+		tally.SinceTime = min(tally.SinceTime, shift.to)
 	}
+
 	m.now = c.To
 	return Result{}
 }
+
+// StepRewindTime implements Command.
 
 func (*StepRewindTime) opcode() opcode    { return opStepRewindTime }
 func (*StepRewindTime) level() uint32     { return LevelRewindTime }
@@ -186,14 +216,19 @@ func (*StepRewindTime) creates() creation { return creation{} }
 func (*StepRewindTime) needs(*needWalk)   {}
 
 func (c *StepRewindTime) apply(m *Machine) Result {
-	w := &m.timeRewind
-	if w.phase == notRewinding {
+	rewind := &m.timeRewind
+	if rewind.phase == notRewinding {
 		return Result{Code: WrongState}
 	}
-	for w.phase < rewindDone && m.budget > 0 && m.stepRewindPhase(c) {
-		w.phase++
-		w.cursor = uniqueKey{}
-		w.keys = nil
+
+	for rewind.phase < rewindDone && m.budget > 0 {
+		complete := m.stepRewindPhase(c)
+		if !complete {
+			break
+		}
+		rewind.phase++
+		rewind.cursor = uniqueKey{}
+		rewind.keys = nil
 	}
 	return Result{}
 }
@@ -202,9 +237,11 @@ func (c *StepRewindTime) apply(m *Machine) Result {
 // record.
 type rewinder struct {
 	phase rewindPhase
+
 	// step corrects records within the budget, and reports whether it has reached the last one. No
 	// other kind shares its phase.
 	step func(m *Machine, c *StepRewindTime) bool
+
 	// keys lists the records to correct, and record corrects one of them. The kinds that share a
 	// phase must not have a key in common.
 	keys   func(m *Machine) []uniqueKey
@@ -212,7 +249,9 @@ type rewinder struct {
 }
 
 // rewindByID returns the rewinder for a table whose keys are positive numbers.
-func rewindByID[K ~uint64, V any](phase rewindPhase, table func(*Machine) map[K]V, correct func(*Machine, V)) rewinder {
+func rewindByID[K ~uint64, V any](
+	phase rewindPhase, table func(*Machine) map[K]V, correct func(*Machine, V),
+) rewinder {
 	return rewinder{
 		phase: phase,
 		keys: func(m *Machine) (keys []uniqueKey) {
@@ -227,36 +266,43 @@ func rewindByID[K ~uint64, V any](phase rewindPhase, table func(*Machine) map[K]
 
 // stepRewindPhase corrects records of the current phase within the budget, and reports whether the
 // phase is complete.
-func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
-	w := &m.timeRewind
+func (m *Machine) stepRewindPhase(cmd *StepRewindTime) bool {
+	rewind := &m.timeRewind
 	for i := range recordKinds {
-		if r := &recordKinds[i].rewind; r.phase == w.phase && r.step != nil {
-			return r.step(m, c)
+		rewinder := &recordKinds[i].rewind
+		if rewinder.phase == rewind.phase && rewinder.step != nil {
+			return rewinder.step(m, cmd)
 		}
 	}
-	if w.keys == nil {
-		w.keys = w.remaining(m)
+
+	if rewind.keys == nil {
+		rewind.keys = rewind.remaining(m)
 	}
-	for ; len(w.keys) > 0 && m.budget > 0; m.budget-- {
-		k := w.keys[0]
-		w.cursor, w.keys = k.key, w.keys[1:]
-		recordKinds[k.kind].rewind.record(m, k.key)
+	for len(rewind.keys) > 0 && m.budget > 0 {
+		next := rewind.keys[0]
+		rewind.keys = rewind.keys[1:]
+		rewind.cursor = next.key
+		recordKinds[next.kind].rewind.record(m, next.key)
+		m.budget--
 	}
-	return len(w.keys) == 0
+	return len(rewind.keys) == 0
 }
 
 // remaining returns the records that the current phase has yet to correct, by ascending key, which
 // is the same order on every member.
 func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
 	for i := range recordKinds {
-		if r := &recordKinds[i].rewind; r.phase == w.phase {
-			for _, key := range r.keys(m) {
-				if bytes.Compare(key[:], w.cursor[:]) > 0 {
-					records = append(records, recordKey{kind: Kind(i), key: key})
-				}
+		rewinder := &recordKinds[i].rewind
+		if rewinder.phase != w.phase {
+			continue
+		}
+		for _, key := range rewinder.keys(m) {
+			if bytes.Compare(key[:], w.cursor[:]) > 0 {
+				records = append(records, recordKey{kind: Kind(i), key: key})
 			}
 		}
 	}
+
 	slices.SortFunc(records, func(a, b recordKey) int { return bytes.Compare(a.key[:], b.key[:]) })
 	return records
 }
@@ -268,9 +314,9 @@ func (m *Machine) endTimeRewind() {
 		return
 	}
 	m.timeRewind = timeRewind{}
-	for q := range m.allQueues() {
-		if q.live[Pending] > 0 {
-			m.announce(q)
+	for queue := range m.allQueues() {
+		if queue.live[Pending] > 0 {
+			m.announce(queue)
 		}
 	}
 }
