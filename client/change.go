@@ -24,8 +24,9 @@ type Change struct {
 // change several tasks, it returns one Change per task, in order, and a PartialError if any was
 // refused.
 func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: id})
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: reqID}
+		resp, err := c.tasks.CancelTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
@@ -33,12 +34,21 @@ func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
 // CancelGracefully is like Cancel, but gives a task that is running, or is known to use steps, the
 // grace period to compensate: its handler gets steps.ErrTaskCancelled from a step or wait. It
 // requires feature level 6.
-func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids ...string) ([]Change, error) {
+func (c *Client) CancelGracefully(
+	ctx context.Context,
+	grace time.Duration,
+	ids ...string,
+) ([]Change, error) {
 	if err := c.requireLevel6(ctx, "a graceful cancellation"); err != nil {
 		return nil, err
 	}
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, GraceSeconds: grace.Seconds(), RequestId: id})
+
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{
+			Ids:          ids,
+			GraceSeconds: grace.Seconds(),
+			RequestId:    reqID,
+		})
 		return resp.GetResults(), err
 	})
 }
@@ -46,8 +56,9 @@ func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids 
 // Retry makes dead letters and scheduled tasks pending immediately. For a finished task, it
 // enqueues a new task and sets NewID.
 func (c *Client) Retry(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: id})
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: reqID}
+		resp, err := c.tasks.RetryTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
@@ -66,35 +77,44 @@ type Correction struct {
 // task is refused with ErrState. A finished task is enqueued again. In every case, NewID is the
 // task that will run.
 func (c *Client) Correct(ctx context.Context, corrections ...Correction) ([]Change, error) {
-	return correct(ctx, corrections, func(some []*rowlockv1.Correction, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: some, RequestId: id})
+	send := func(part []*rowlockv1.Correction, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.CorrectTasksRequest{Corrections: part, RequestId: reqID}
+		resp, err := c.tasks.CorrectTasks(ctx, req)
 		return resp.GetResults(), err
-	})
+	}
+	return correct(ctx, corrections, send)
 }
 
 // Edit changes live tasks as Correct does, but does not retry them: a delayed task keeps its run
 // time, and a dead letter stays a dead letter. Running and finished tasks are refused with
 // ErrState. It requires feature level 5.
 func (c *Client) Edit(ctx context.Context, corrections ...Correction) ([]Change, error) {
-	return correct(ctx, corrections, func(some []*rowlockv1.Correction, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.EditTasks(ctx, &rowlockv1.EditTasksRequest{Corrections: some, RequestId: id})
+	send := func(part []*rowlockv1.Correction, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.EditTasksRequest{Corrections: part, RequestId: reqID}
+		resp, err := c.tasks.EditTasks(ctx, req)
 		return resp.GetResults(), err
-	})
+	}
+	return correct(ctx, corrections, send)
 }
 
 // correct sends corrections in requests of a bounded size.
 func correct(
-	ctx context.Context, corrections []Correction, send func(some []*rowlockv1.Correction, requestID string) ([]*rowlockv1.TaskResult, error),
+	ctx context.Context,
+	corrections []Correction,
+	send func(part []*rowlockv1.Correction, reqID string) ([]*rowlockv1.TaskResult, error),
 ) ([]Change, error) {
 	ids := make([]string, len(corrections))
-	all := make([]*rowlockv1.Correction, len(corrections))
-	for i, x := range corrections {
-		ids[i], all[i] = x.ID, convert[rowlockv1.Correction](&x)
+	unsent := make([]*rowlockv1.Correction, len(corrections))
+	for i, correction := range corrections {
+		ids[i] = correction.ID
+		unsent[i] = convert[rowlockv1.Correction](&correction)
 	}
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		some := all[:len(ids)]
-		all = all[len(ids):]
-		return send(some, id)
+
+	// change passes the IDs in order, so they belong to the first of the unsent corrections.
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		part := unsent[:len(ids)]
+		unsent = unsent[len(ids):]
+		return send(part, reqID)
 	})
 }
 
@@ -112,48 +132,67 @@ func (c *Client) DeleteInState(ctx context.Context, state State, ids ...string) 
 	return c.deleteTasks(ctx, state.proto(), ids)
 }
 
-func (c *Client) deleteTasks(ctx context.Context, only rowlockv1.Task_State, ids []string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, OnlyState: only, RequestId: id})
+// deleteTasks deletes tasks. Unless only is unspecified, the tasks in other states are refused.
+func (c *Client) deleteTasks(
+	ctx context.Context,
+	only rowlockv1.Task_State,
+	ids []string,
+) ([]Change, error) {
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.DeleteTasksRequest{Ids: ids, OnlyState: only, RequestId: reqID}
+		resp, err := c.tasks.DeleteTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
 
 // Reset revokes the leases of running tasks and requeues them without counting an attempt.
 func (c *Client) Reset(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.ResetTasks(ctx, &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: id})
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: reqID}
+		resp, err := c.tasks.ResetTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
 
 // Move moves waiting tasks and dead letters to another queue.
 func (c *Client) Move(ctx context.Context, queue string, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.MoveTasks(ctx, &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: id})
+	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: reqID}
+		resp, err := c.tasks.MoveTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
 
-// change splits ids into requests of at most maxChange tasks and collects the results.
-func change(ctx context.Context, ids []string, call func(ids []string, requestID string) ([]*rowlockv1.TaskResult, error)) ([]Change, error) {
+// change splits ids into requests of at most maxChange tasks and collects the results. If a request
+// fails, it returns the error with the results of the earlier requests.
+func change(
+	ctx context.Context,
+	ids []string,
+	call func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error),
+) ([]Change, error) {
 	changes := make([]Change, 0, len(ids))
 	partial := PartialError{Total: len(ids)}
 	part := 0
-	for some := range slices.Chunk(ids, maxChange) {
-		results, err := call(some, requestPart(ctx, part))
+
+	for chunk := range slices.Chunk(ids, maxChange) {
+		results, err := call(chunk, requestPart(ctx, part))
 		if err != nil {
 			return changes, err
 		}
-		if len(results) != len(some) {
-			return changes, unknown(fmt.Errorf("%d results for %d tasks", len(results), len(some)))
+		if len(results) != len(chunk) {
+			return changes, unknown(fmt.Errorf("%d results for %d tasks", len(results), len(chunk)))
 		}
-		for i, r := range results {
-			ch := Change{ID: some[i], NewID: r.GetNewId(), Err: fromPart(r.GetError(), "")}
-			if ch.Err != nil {
-				partial.add(ch.Err)
+
+		for i, result := range results {
+			outcome := Change{
+				ID:    chunk[i],
+				NewID: result.GetNewId(),
+				Err:   fromPart(result.GetError(), ""),
 			}
-			changes = append(changes, ch)
+			if outcome.Err != nil {
+				partial.add(outcome.Err)
+			}
+			changes = append(changes, outcome)
 		}
 		part++
 	}
@@ -162,14 +201,17 @@ func change(ctx context.Context, ids []string, call func(ids []string, requestID
 
 // Schedule is the new run time and priority of a waiting task.
 type Schedule struct {
-	RunAt    time.Time     // an absolute time; set either this or Delay
-	Delay    time.Duration // relative to now; if both are zero, the task runs now, or keeps its run time if Priority is set
-	Priority *int          // 0 to 9; nil leaves it unchanged
+	// RunAt is an absolute time, and Delay is relative to now. Set only one of them. If both are
+	// zero, the task runs now, or keeps its run time if Priority is set.
+	RunAt time.Time
+	Delay time.Duration
+	// Priority is 0 to 9. If it is nil, the priority is unchanged.
+	Priority *int
 }
 
 // Reschedule changes when a waiting task runs.
-func (c *Client) Reschedule(ctx context.Context, id string, s Schedule) error {
-	req := s.request(ctx)
+func (c *Client) Reschedule(ctx context.Context, id string, schedule Schedule) error {
+	req := schedule.request(ctx)
 	req.Id = id
 	_, err := c.tasks.RescheduleTask(ctx, req)
 	return err

@@ -29,14 +29,27 @@ func (c *Client) Signal(ctx context.Context, id, name string, payload any) (Sign
 }
 
 // SignalByKey is like Signal, for the task that holds a unique key in a queue.
-func (c *Client) SignalByKey(ctx context.Context, queue, uniqueKey, name string, payload any) (SignalReceipt, error) {
-	return c.signal(ctx, &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: name}, payload)
+func (c *Client) SignalByKey(
+	ctx context.Context,
+	queue, uniqueKey, name string,
+	payload any,
+) (SignalReceipt, error) {
+	req := &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: name}
+	return c.signal(ctx, req, payload)
 }
 
-func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, payload any) (_ SignalReceipt, err error) {
-	if req.Payload, err = bytesOrJSON(payload); err != nil {
-		return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w", ErrInvalid, req.GetName(), err)
+// signal adds the payload and a request ID to req, and sends it.
+func (c *Client) signal(
+	ctx context.Context,
+	req *rowlockv1.SignalTaskRequest,
+	payload any,
+) (_ SignalReceipt, err error) {
+	req.Payload, err = bytesOrJSON(payload)
+	if err != nil {
+		return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w",
+			ErrInvalid, req.GetName(), err)
 	}
+
 	req.RequestId = requestID(ctx)
 	resp, err := c.journals.SignalTask(ctx, req)
 	return *convert[SignalReceipt](resp), err
@@ -49,29 +62,49 @@ type SendOption func(*rowlockv1.SignalTaskRequest)
 // of its last 1,000. The default is the call's request ID, which is random unless the context is
 // from WithRequestID.
 func MessageID(id string) SendOption {
-	return func(r *rowlockv1.SignalTaskRequest) { r.MessageId = id }
+	return func(req *rowlockv1.SignalTaskRequest) { req.MessageId = id }
 }
 
 // Send appends a message to one of a task's mailboxes, from which steps.Receive takes them in
 // order. The payload is as for Signal. The error is ErrMailboxFull if the task has too many
 // unreceived messages, and ErrSignalTooLate if it has finished. It requires feature level 6.
-func (c *Client) Send(ctx context.Context, id, mailbox string, payload any, options ...SendOption) (SignalReceipt, error) {
+func (c *Client) Send(
+	ctx context.Context,
+	id, mailbox string,
+	payload any,
+	options ...SendOption,
+) (SignalReceipt, error) {
 	return c.send(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: mailbox}, payload, options)
 }
 
 // SendByKey is like Send, for the task that holds a unique key in a queue.
-func (c *Client) SendByKey(ctx context.Context, queue, uniqueKey, mailbox string, payload any, options ...SendOption) (SignalReceipt, error) {
-	return c.send(ctx, &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: mailbox}, payload, options)
+func (c *Client) SendByKey(
+	ctx context.Context,
+	queue, uniqueKey, mailbox string,
+	payload any,
+	options ...SendOption,
+) (SignalReceipt, error) {
+	req := &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: mailbox}
+	return c.send(ctx, req, payload, options)
 }
 
 // SendOrStart is like Send, for the task that holds the unique key of start, which must have the
 // option Unique. If there is none, it enqueues start with the message, atomically.
 // Config.Middleware applies to start in either case.
-func (c *Client) SendOrStart(ctx context.Context, start NewTask, mailbox string, payload any, options ...SendOption) (SignalReceipt, error) {
+func (c *Client) SendOrStart(
+	ctx context.Context,
+	start NewTask,
+	mailbox string,
+	payload any,
+	options ...SendOption,
+) (SignalReceipt, error) {
+	// The middleware wraps an enqueue, so the send takes that form, and passes its own receipt out in
+	// a variable.
 	var receipt SignalReceipt
-	_, err := around(c.config.Middleware, func(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
+	enqueue := func(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 		if len(tasks) != 1 {
-			return nil, fmt.Errorf("client: the middleware forwarded %d tasks instead of one", len(tasks))
+			return nil, fmt.Errorf("client: the middleware forwarded %d tasks instead of one",
+				len(tasks))
 		}
 		task, err := tasks[0].Child(DefaultQueue)
 		if err != nil {
@@ -80,18 +113,34 @@ func (c *Client) SendOrStart(ctx context.Context, start NewTask, mailbox string,
 		if task.GetUniqueKey() == "" {
 			return nil, refuse("SendOrStart finds the task by its unique key: add the option Unique")
 		}
+
 		setAddedBy(ctx, task)
-		req := &rowlockv1.SignalTaskRequest{Queue: task.GetQueue(), UniqueKey: task.GetUniqueKey(), Name: mailbox, Start: task}
+		req := &rowlockv1.SignalTaskRequest{
+			Queue:     task.GetQueue(),
+			UniqueKey: task.GetUniqueKey(),
+			Name:      mailbox,
+			Start:     task,
+		}
 		receipt, err = c.send(ctx, req, payload, options)
-		return []Receipt{{ID: receipt.TaskID, Existing: err == nil && !receipt.Started, Err: err}}, err
-	})(ctx, cloneTasks([]NewTask{start}))
+		existing := err == nil && !receipt.Started
+		return []Receipt{{ID: receipt.TaskID, Existing: existing, Err: err}}, err
+	}
+
+	_, err := around(c.config.Middleware, enqueue)(ctx, cloneTasks([]NewTask{start}))
 	return receipt, err
 }
 
-func (c *Client) send(ctx context.Context, req *rowlockv1.SignalTaskRequest, payload any, options []SendOption) (SignalReceipt, error) {
+// send sends req as a message, which is a signal with a message ID.
+func (c *Client) send(
+	ctx context.Context,
+	req *rowlockv1.SignalTaskRequest,
+	payload any,
+	options []SendOption,
+) (SignalReceipt, error) {
 	if err := c.requireLevel6(ctx, "a message"); err != nil {
 		return SignalReceipt{}, err
 	}
+
 	for _, option := range options {
 		option(req)
 	}

@@ -18,46 +18,65 @@ type Step struct {
 	// Position increases in the order in which the handler reached the entries. It is 0 for a signal
 	// that it has not waited for.
 	Position int `json:"position,omitempty"`
+
 	// Kind is step, checkpoint, sleep, signal, child, race, or message for a message that has not
 	// been received.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// State is pending, done, failed, timed_out or cancelled.
 	State string `json:"state"`
+
 	// Value is the step's result, the checkpoint, the signal's payload or the child's result.
 	Value      []byte `json:"value,omitempty"`
 	ValueBytes int    `json:"value_bytes,omitempty"` // as stored
 	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps
 	// only its small values and its checkpoints, unless its queue has KeepStepValues.
-	ValueOmitted bool      `json:"value_omitted,omitempty"`
-	Error        string    `json:"error,omitempty"`
-	StartedAt    time.Time `json:"started_at,omitzero"`
-	FinishedAt   time.Time `json:"finished_at,omitzero"`
-	Deadline     time.Time `json:"deadline,omitzero"` // when the sleep ends or the wait times out
-	ChildID      string    `json:"child_id,omitempty"`
-	Revision     uint64    `json:"revision,omitempty"` // how often the checkpoint was saved with a new value
-	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
+	ValueOmitted bool `json:"value_omitted,omitempty"`
+
+	Error string `json:"error,omitempty"`
+
+	StartedAt  time.Time `json:"started_at,omitzero"`
+	FinishedAt time.Time `json:"finished_at,omitzero"`
+	// Deadline is when the sleep ends or the wait times out.
+	Deadline time.Time `json:"deadline,omitzero"`
+
+	// ChildID is the task that a child entry refers to.
+	ChildID string `json:"child_id,omitempty"`
+	// Revision counts how often the checkpoint was saved with a new value.
+	Revision uint64 `json:"revision,omitempty"`
+	// Awaited reports that the task is suspended and waits for this entry.
+	Awaited bool `json:"awaited,omitempty"`
+
 	// Attempt is the number of the attempt that failed, for a step that waits for its retry.
 	Attempt int `json:"attempt,omitempty"`
+
 	// Backoff reports whether a sleep named "NAME (retry)" is the backoff of the step NAME. It is nil
 	// for other entries.
 	Backoff *bool `json:"backoff,omitempty"`
+
 	// Supplied reports that the step's result came from CompleteStep.
 	Supplied bool `json:"supplied,omitempty"`
+
 	// SaveNumber is the number of the checkpoint's stored save within the run that made it, or 0 if
 	// the worker did not report it.
 	SaveNumber uint64 `json:"save_number,omitempty"`
+
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
+
 	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a
 	// retry may undo it. Reopened reports that a retry has asked for that, and the next attempt
 	// decides.
 	Provisional bool `json:"provisional,omitempty"`
 	Reopened    bool `json:"reopened,omitempty"`
+
 	// Interrupted reports that the handler received a graceful cancellation at this entry.
-	Interrupted bool   `json:"interrupted,omitempty"`
-	Mailbox     string `json:"mailbox,omitempty"`    // from which a signal entry receives, if that is not its name
-	Candidates  []int  `json:"candidates,omitempty"` // the numbers of the entries in a race
+	Interrupted bool `json:"interrupted,omitempty"`
+	// Mailbox is the mailbox from which a signal entry receives, if that is not its name.
+	Mailbox string `json:"mailbox,omitempty"`
+	// Candidates has the numbers of the entries in a race.
+	Candidates []int `json:"candidates,omitempty"`
+
 	// The following fields let an import restore the entry exactly. See JournalEntry in the API.
 	Confirmed     bool   `json:"confirmed,omitempty"`
 	ByOperator    bool   `json:"by_operator,omitempty"`
@@ -65,6 +84,7 @@ type Step struct {
 	MessageDigest uint64 `json:"message_digest,omitempty,string"`
 	Starts        bool   `json:"starts,omitempty"`
 	Run           bool   `json:"run,omitempty"`
+
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-" api:"-"`
 }
@@ -76,9 +96,11 @@ func (s Step) Decode(value any) error {
 		return fmt.Errorf("the value can't be decoded: %w", s.ValueErr)
 	}
 	if s.ValueOmitted {
-		return fmt.Errorf("the value of %s %q was omitted from the response; a finished task keeps large values only with its "+
-			"queue's KeepStepValues, and up to 1 MiB in total", s.Kind, s.Name)
+		return fmt.Errorf(
+			"the value of %s %q was omitted from the response; a finished task keeps large values only with its queue's KeepStepValues, and up to 1 MiB in total",
+			s.Kind, s.Name)
 	}
+
 	if raw, ok := value.(*Bytes); ok {
 		*raw = bytes.Clone(s.Value)
 		return nil
@@ -87,44 +109,51 @@ func (s Step) Decode(value any) error {
 }
 
 // StepOf converts a journal entry of the API, without decoding its value.
-func StepOf(e *rowlockv1.JournalEntry) Step { return *convert[Step](e) }
+func StepOf(entry *rowlockv1.JournalEntry) Step { return *convert[Step](entry) }
 
 // journal returns the task's journal for an import, or nil if it has none.
 func (t *TaskInfo) journal() *rowlockv1.Journal {
 	if t.StepCount == 0 && len(t.Steps)+len(t.Iterations)+len(t.MessageDigests) == 0 {
 		return nil
 	}
-	j := &rowlockv1.Journal{Total: bounded(max(t.StepCount, len(t.Steps))), More: len(t.Steps) < t.StepCount}
-	j.Iterations, j.MessageDigests = t.Iterations, t.MessageDigests
-	for _, s := range t.Steps {
-		j.Entries = append(j.Entries, convert[rowlockv1.JournalEntry](&s))
+
+	journal := &rowlockv1.Journal{
+		Total:          bounded(max(t.StepCount, len(t.Steps))),
+		More:           len(t.Steps) < t.StepCount,
+		Iterations:     t.Iterations,
+		MessageDigests: t.MessageDigests,
 	}
-	return j
+	for _, step := range t.Steps {
+		journal.Entries = append(journal.Entries, convert[rowlockv1.JournalEntry](&step))
+	}
+	return journal
 }
 
 // EntrySubject returns the codec subject for the value and the error detail of a journal entry.
 // Apart from a child's result, it has no task ID: the sender of a signal may not know the ID, and
 // retries and imports can copy a journal to a new one. A message has the subject of its mailbox,
 // whichever entry receives it.
-func EntrySubject(e *rowlockv1.JournalEntry) string {
-	switch e.GetKind() {
+func EntrySubject(entry *rowlockv1.JournalEntry) string {
+	switch entry.GetKind() {
 	case rowlockv1.JournalEntry_child:
-		return ResultSubject(e.GetChildId())
+		return ResultSubject(entry.GetChildId())
 	case rowlockv1.JournalEntry_signal, rowlockv1.JournalEntry_message:
-		return "signal:" + cmp.Or(e.GetMailbox(), e.GetName())
+		return "signal:" + cmp.Or(entry.GetMailbox(), entry.GetName())
 	}
-	return e.GetKind().String() + ":" + e.GetName()
+	return entry.GetKind().String() + ":" + entry.GetName()
 }
 
 // steps converts a page of a journal and decodes its values.
 func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []Step) {
-	for _, e := range page.GetEntries() {
-		s := StepOf(e)
-		if !isAsStored(ctx) && usesCodec(e) {
-			s.Value, s.ValueErr = decodeData(ctx, c.config.Codec, EntrySubject(e), s.Value)
-			s.ErrorDetail, _ = decodeData(ctx, c.config.Codec, EntrySubject(e), s.ErrorDetail) // stays as stored without the key
+	for _, entry := range page.GetEntries() {
+		step := StepOf(entry)
+		if !isAsStored(ctx) && usesCodec(entry) {
+			subject := EntrySubject(entry)
+			step.Value, step.ValueErr = decodeData(ctx, c.config.Codec, subject, step.Value)
+			// A detail that cannot be decoded, for example without its key, stays as stored.
+			step.ErrorDetail, _ = decodeData(ctx, c.config.Codec, subject, step.ErrorDetail)
 		}
-		steps = append(steps, s)
+		steps = append(steps, step)
 	}
 	return steps
 }
@@ -132,17 +161,24 @@ func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []St
 // Steps returns the whole journal of a live or finished task, or ErrNotFound. OmitPayload omits the
 // values.
 func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([]Step, error) {
+	// A ReadOption sets the fields of a GetTaskRequest, so they are copied from one.
 	var read rowlockv1.GetTaskRequest
-	for _, o := range options {
-		o(&read)
+	for _, option := range options {
+		option(&read)
 	}
-	req := &rowlockv1.ListStepsRequest{TaskId: id, Stale: read.GetStale(), OmitValues: read.GetOmitPayload()}
+	req := &rowlockv1.ListStepsRequest{
+		TaskId:     id,
+		Stale:      read.GetStale(),
+		OmitValues: read.GetOmitPayload(),
+	}
+
 	var all []Step
 	for {
 		resp, err := c.journals.ListSteps(ctx, req)
 		if err != nil {
 			return nil, err
 		}
+
 		page := c.steps(ctx, resp.GetJournal())
 		all = append(all, page...)
 		if !resp.GetJournal().GetMore() || len(page) == 0 {
@@ -157,7 +193,8 @@ func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([
 // returns the ID of the task that will run, which is new if the task had finished. A running task
 // is refused with ErrState.
 func (c *Client) RetryFromStep(ctx context.Context, id, name string) (string, error) {
-	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, RequestId: requestID(ctx)}
+	resp, err := c.journals.RetryFromStep(ctx, req)
 	return resp.GetTaskId(), err
 }
 
@@ -168,7 +205,13 @@ func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, er
 	if err := c.requireLevel6(ctx, "a retry of only one step"); err != nil {
 		return "", err
 	}
-	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, Only: true, RequestId: requestID(ctx)})
+
+	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{
+		TaskId:    id,
+		Name:      name,
+		Only:      true,
+		RequestId: requestID(ctx),
+	})
 	return resp.GetTaskId(), err
 }
 
@@ -187,7 +230,13 @@ func (c *Client) CompleteStep(ctx context.Context, id, name string, result any) 
 	if err := c.RequireFeatureLevel(ctx, 9, "completing a step"); err != nil {
 		return err
 	}
-	_, err = c.journals.CompleteStep(ctx, &rowlockv1.CompleteStepRequest{TaskId: id, Name: name, Result: data, RequestId: requestID(ctx)})
+
+	_, err = c.journals.CompleteStep(ctx, &rowlockv1.CompleteStepRequest{
+		TaskId:    id,
+		Name:      name,
+		Result:    data,
+		RequestId: requestID(ctx),
+	})
 	return err
 }
 

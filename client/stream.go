@@ -30,11 +30,14 @@ const (
 // StreamEvent is an event in the stream of a step.
 type StreamEvent struct {
 	Type StreamEventType
+
 	// Position is where to resume after this event. It has only digits and dots, so it can be the ID
 	// of a server-sent event.
 	Position string
+
 	// Text is set for StreamText. It is valid UTF-8.
 	Text string
+
 	// Result is set for StreamResult. Use its method Decode.
 	Result Step
 }
@@ -49,17 +52,26 @@ type StreamEvent struct {
 // step_forgotten, task_ended or value_omitted.
 func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*StreamEvent, error] {
 	return func(yield func(*StreamEvent, error) bool) {
-		req := &rowlockv1.ReadStreamRequest{TaskId: id, Step: step, After: after, WaitSeconds: waitCall.Seconds()}
+		req := &rowlockv1.ReadStreamRequest{
+			TaskId:      id,
+			Step:        step,
+			After:       after,
+			WaitSeconds: waitCall.Seconds(),
+		}
+		read := func() (*rowlockv1.ReadStreamResponse, error) { return c.readStream(ctx, req) }
+		responded := func(resp *rowlockv1.ReadStreamResponse) bool { return resp != nil }
+
 		for {
-			resp, err := poll(ctx, func() (*rowlockv1.ReadStreamResponse, error) { return c.readStream(ctx, req) },
-				func(r *rowlockv1.ReadStreamResponse) bool { return r != nil })
+			resp, err := poll(ctx, read, responded)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			for _, e := range resp.GetEvents() {
-				event, err := c.streamEvent(ctx, resp.GetTaskId(), e)
-				if !yield(event, err) || err != nil || event.Type == StreamResult {
+
+			for _, raw := range resp.GetEvents() {
+				event, err := c.streamEvent(ctx, resp.GetTaskId(), raw)
+				more := yield(event, err)
+				if !more || err != nil || event.Type == StreamResult {
 					return
 				}
 			}
@@ -68,68 +80,111 @@ func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*
 	}
 }
 
-// readStream returns nil if the server cannot wait, and the request must be repeated after a pause.
-func (c *Client) readStream(ctx context.Context, req *rowlockv1.ReadStreamRequest) (*rowlockv1.ReadStreamResponse, error) {
+// readStream makes one request for events. It returns nil if the server cannot wait, and the
+// request must be repeated after a pause.
+func (c *Client) readStream(
+	ctx context.Context,
+	req *rowlockv1.ReadStreamRequest,
+) (*rowlockv1.ReadStreamResponse, error) {
 	resp, err := c.journals.ReadStream(ctx, req)
-	switch e, ok := errors.AsType[*Error](err); {
-	case ok && e.Reason == reasonTooManyWaiters:
+	switch refusal, ok := errors.AsType[*Error](err); {
+	case ok && refusal.Reason == reasonTooManyWaiters:
 		return nil, nil
-	case ok && e.Code == codes.Unimplemented:
+	case ok && refusal.Code == codes.Unimplemented:
 		return c.pollResult(ctx, req)
 	}
 	return resp, err
 }
 
-func (c *Client) streamEvent(ctx context.Context, id string, e *rowlockv1.StreamEvent) (*StreamEvent, error) {
-	out := &StreamEvent{Type: StreamEventType(e.GetType().String()), Position: e.GetPosition()}
-	text, err := decodeData(ctx, c.config.Codec, OutputSubject(id), e.GetData())
-	out.Text = strings.ToValidUTF8(string(text), "\uFFFD")
-	if e.GetEntry() != nil {
-		out.Result = c.steps(ctx, &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{e.GetEntry()}})[0]
-		err = out.Result.ValueErr
+// streamEvent converts an event from the API, and decodes its text or result.
+func (c *Client) streamEvent(
+	ctx context.Context,
+	taskID string,
+	raw *rowlockv1.StreamEvent,
+) (*StreamEvent, error) {
+	event := &StreamEvent{
+		Type:     StreamEventType(raw.GetType().String()),
+		Position: raw.GetPosition(),
 	}
+
+	text, err := decodeData(ctx, c.config.Codec, OutputSubject(taskID), raw.GetData())
+	event.Text = strings.ToValidUTF8(string(text), "\uFFFD")
+	if raw.GetEntry() != nil {
+		page := &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{raw.GetEntry()}}
+		event.Result = c.steps(ctx, page)[0]
+		err = event.Result.ValueErr
+	}
+
 	if err != nil {
-		return nil, fmt.Errorf("decoding the stream of task %s: %w", id, err)
+		return nil, fmt.Errorf("decoding the stream of task %s: %w", taskID, err)
 	}
-	return out, nil
+	return event, nil
 }
 
 // pollResult replaces ReadStream for a server before 0.8.0. It returns nil if the step may still
 // get a result.
-func (c *Client) pollResult(ctx context.Context, req *rowlockv1.ReadStreamRequest) (*rowlockv1.ReadStreamResponse, error) {
-	t, err := c.Get(ctx, req.GetTaskId(), OmitPayload()) // before the steps, so that an ended task's steps are final
+func (c *Client) pollResult(
+	ctx context.Context,
+	req *rowlockv1.ReadStreamRequest,
+) (*rowlockv1.ReadStreamResponse, error) {
+	// The task is read before its steps, so that the steps are final if the task has ended.
+	task, err := c.Get(ctx, req.GetTaskId(), OmitPayload())
 	if err != nil {
 		return nil, err
 	}
-	if t.Redacted {
-		return nil, fmt.Errorf("%w: reading the steps of task %s requires the reader role on queue %q", ErrDenied, t.ID, t.Queue)
+	if task.Redacted {
+		return nil, fmt.Errorf("%w: reading the steps of task %s requires the reader role on queue %q",
+			ErrDenied, task.ID, task.Queue)
 	}
-	all, err := c.Steps(AsStored(ctx), t.ID)
+
+	// The values stay as stored, because streamEvent decodes them.
+	entries, err := c.Steps(AsStored(ctx), task.ID)
 	if err != nil {
 		return nil, err
 	}
-	var s Step
-	if i := slices.IndexFunc(all, func(s Step) bool { return s.Kind == "step" && s.Name == req.GetStep() }); i >= 0 {
-		s = all[i]
+	return resultResponse(req, task, entries)
+}
+
+// resultResponse derives the response to ReadStream from a task and its journal. It returns nil if
+// the step may still get a result.
+func resultResponse(
+	req *rowlockv1.ReadStreamRequest,
+	task *TaskInfo,
+	entries []Step,
+) (*rowlockv1.ReadStreamResponse, error) {
+	var step Step // zero if the journal does not have it
+	isRequested := func(entry Step) bool { return entry.Kind == "step" && entry.Name == req.GetStep() }
+	if i := slices.IndexFunc(entries, isRequested); i >= 0 {
+		step = entries[i]
 	}
-	retried := slices.ContainsFunc(all, func(e Step) bool {
-		return e.Kind == "sleep" && e.Name == s.Name+protocol.RetrySuffix && (e.Backoff == nil || *e.Backoff)
+
+	// A failure is not final while the step has a backoff, or a retry of the task may undo it.
+	hasBackoff := slices.ContainsFunc(entries, func(entry Step) bool {
+		namesBackoff := entry.Kind == "sleep" && entry.Name == step.Name+protocol.RetrySuffix
+		return namesBackoff && (entry.Backoff == nil || *entry.Backoff)
 	})
-	none := func(reason, why string) error {
-		return &Error{Code: codes.FailedPrecondition, Reason: reason, Message: fmt.Sprintf("step %q of task %s has no result: %s", req.GetStep(), t.ID, why)}
+	final := !hasBackoff && !step.Reopened && (!step.Provisional || step.ByOperator)
+
+	noResult := func(reason, why string) error {
+		message := fmt.Sprintf("step %q of task %s has no result: %s", req.GetStep(), task.ID, why)
+		return &Error{Code: codes.FailedPrecondition, Reason: reason, Message: message}
 	}
 	switch {
-	case s.State == "done" && s.ValueOmitted:
-		return nil, none("value_omitted", "the value was removed when the task finished")
-	case s.State == "done":
-		result := &rowlockv1.StreamEvent{Type: rowlockv1.StreamEvent_result, Position: req.GetAfter(), Entry: convert[rowlockv1.JournalEntry](&s)}
+	case step.State == "done" && step.ValueOmitted:
+		return nil, noResult("value_omitted", "the value was removed when the task finished")
+	case step.State == "done":
+		result := &rowlockv1.StreamEvent{
+			Type:     rowlockv1.StreamEvent_result,
+			Position: req.GetAfter(),
+			Entry:    convert[rowlockv1.JournalEntry](&step),
+		}
 		return &rowlockv1.ReadStreamResponse{Events: []*rowlockv1.StreamEvent{result}}, nil
-	case s.State == "cancelled":
-		return nil, none("step_cancelled", "the task's cancellation has interrupted it")
-	case s.State == "failed" && !retried && !s.Reopened && (!s.Provisional || s.ByOperator):
-		return nil, none("step_failed", "it has failed: "+s.Error)
-	case t.State.Ended():
-		return nil, none("task_ended", "the task has ended as "+string(t.State))
+	case step.State == "cancelled":
+		return nil, noResult("step_cancelled", "the task's cancellation has interrupted it")
+	case step.State == "failed" && final:
+		return nil, noResult("step_failed", "it has failed: "+step.Error)
+	case task.State.Ended():
+		return nil, noResult("task_ended", "the task has ended as "+string(task.State))
 	}
 	return nil, nil
 }

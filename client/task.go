@@ -30,6 +30,7 @@ const (
 // Ended reports whether a task in this state will not run again unless it is retried manually.
 func (s State) Ended() bool { return s == Completed || s == Cancelled || s == DeadLetter }
 
+// stateOf converts a state from the API. It returns "" if that is unspecified.
 func stateOf(s rowlockv1.Task_State) State {
 	if s == rowlockv1.Task_unspecified {
 		return ""
@@ -37,6 +38,7 @@ func stateOf(s rowlockv1.Task_State) State {
 	return State(s.String())
 }
 
+// proto returns Task_unspecified if s is not a state.
 func (s State) proto() rowlockv1.Task_State {
 	return rowlockv1.Task_State(rowlockv1.Task_State_value[string(s)])
 }
@@ -51,15 +53,19 @@ type TaskInfo struct {
 	Payload      []byte            `json:"payload,omitempty"`
 	PayloadBytes int               `json:"payload_bytes"` // the size as stored
 	Labels       map[string]string `json:"labels,omitempty"`
-	FairKey      string            `json:"fair_key,omitempty"`
-	SingletonKey string            `json:"singleton_key,omitempty"`
-	Ordered      bool              `json:"ordered,omitempty"` // the task holds its singleton key until it has ended
-	StickyKey    string            `json:"sticky_key,omitempty"`
-	Require      map[string]string `json:"require,omitempty"`
-	UniqueKey    string            `json:"unique_key,omitempty"`
+
+	FairKey      string `json:"fair_key,omitempty"`
+	SingletonKey string `json:"singleton_key,omitempty"`
+	// Ordered reports that the task holds its singleton key until it has ended.
+	Ordered   bool              `json:"ordered,omitempty"`
+	StickyKey string            `json:"sticky_key,omitempty"`
+	Require   map[string]string `json:"require,omitempty"`
+	UniqueKey string            `json:"unique_key,omitempty"`
 	// UniqueWindow is how long the unique key stays taken after the task is enqueued.
 	UniqueWindow time.Duration `json:"-"` // JSON has unique_window_seconds
-	TraceContext string        `json:"trace_context,omitempty"`
+
+	TraceContext string `json:"trace_context,omitempty"`
+
 	// Attempt is the number of leases that have counted as attempts. RetryCount is the number of
 	// failed attempts.
 	Attempt         int    `json:"attempt"`
@@ -68,92 +74,116 @@ type TaskInfo struct {
 	WorkerDeaths    int    `json:"worker_deaths"`
 	MaxWorkerDeaths int    `json:"max_worker_deaths"`
 	WorkerID        string `json:"worker_id,omitempty"` // the worker that holds or last held the lease
+
 	// EnqueuedAt is when the task was accepted, and RunAt when it becomes pending. ExpiresAt is when
 	// it is dead-lettered if it has not started. HeartbeatAt is the time of the worker's last
 	// progress report.
-	EnqueuedAt  time.Time     `json:"enqueued_at,omitzero"`
-	RunAt       time.Time     `json:"run_at,omitzero"`
-	StartedAt   time.Time     `json:"started_at,omitzero"`
-	FinishedAt  time.Time     `json:"finished_at,omitzero"`
-	ExpiresAt   time.Time     `json:"expires_at,omitzero"`
-	HeartbeatAt time.Time     `json:"heartbeat_at,omitzero"`
-	Timeout     time.Duration `json:"-"` // per attempt; JSON has timeout_seconds
-	Result      []byte        `json:"result,omitempty"`
-	Errors      []TaskError   `json:"errors,omitempty"` // oldest first
+	EnqueuedAt  time.Time `json:"enqueued_at,omitzero"`
+	RunAt       time.Time `json:"run_at,omitzero"`
+	StartedAt   time.Time `json:"started_at,omitzero"`
+	FinishedAt  time.Time `json:"finished_at,omitzero"`
+	ExpiresAt   time.Time `json:"expires_at,omitzero"`
+	HeartbeatAt time.Time `json:"heartbeat_at,omitzero"`
+
+	Timeout time.Duration `json:"-"` // per attempt; JSON has timeout_seconds
+	Result  []byte        `json:"result,omitempty"`
+	Errors  []TaskError   `json:"errors,omitempty"` // oldest first
+
 	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter.
 	// For a cancelled task, it is cancelled, replaced, superseded (by the next tick of its schedule),
 	// expired (an imported job), dependency_failed or not_needed (by the outcome of a parent),
 	// parent_cancelled or grace_expired. For a suspended task, it is sleeping, waiting_for_signal or
 	// waiting_for_children.
-	Reason    string        `json:"reason,omitempty"`
+	Reason string `json:"reason,omitempty"`
+
 	Progress  *Progress     `json:"progress,omitempty"`
 	RetryOf   string        `json:"retry_of,omitempty"`
 	Token     uint64        `json:"token,omitempty"`
 	Backoff   BackoffPolicy `json:"backoff,omitzero"`
 	DependsOn []string      `json:"depends_on,omitempty"`
+
 	// Schedule is the schedule that enqueued the task, and NominalAt is the nominal time of the tick.
 	Schedule  string    `json:"schedule,omitempty"`
 	NominalAt time.Time `json:"nominal_at,omitzero"`
+
 	// Fingerprint is equal for errors that differ only in numbers, names and locations.
 	Fingerprint string `json:"fingerprint,omitempty"`
+
 	// OriginQueue is the queue in which a dead letter failed, if it was moved to a dead-letter queue.
 	// A retry moves it back.
 	OriginQueue string `json:"origin_queue,omitempty"`
+
 	// Dependencies lists all parents of the task. OnParentFailure is dead_letter or cancel.
 	Dependencies    []Dependency `json:"dependencies,omitempty"`
 	OnParentFailure string       `json:"on_parent_failure,omitempty"`
+
 	// WorkflowID is the task's workflow, and Ref is its name in that workflow.
 	WorkflowID string `json:"workflow_id,omitempty"`
 	Ref        string `json:"ref,omitempty"`
+
 	// BatchID is the task's batch. For a callback, CallbackOf is the batch that enqueued it, and
 	// Callback is on_success, on_death or on_complete.
 	BatchID    string `json:"batch_id,omitempty"`
 	CallbackOf string `json:"callback_of,omitempty"`
 	Callback   string `json:"callback,omitempty"`
+
 	// OnFailure is the task's failure handler, or nil. Failure is nil unless the task is a failure task.
 	OnFailure *FailureHandler `json:"on_failure,omitempty"`
 	Failure   *FailedTask     `json:"failure,omitempty"`
+
 	// GiveUpAt is when the GiveUpAfter period ends. It is zero once a graceful cancellation has been
 	// requested.
 	GiveUpAfter time.Duration `json:"-"` // JSON has give_up_after_seconds
 	GiveUpAt    time.Time     `json:"give_up_at,omitzero"`
+
 	// Cost is how many starts the task counts as under a rate. 0 means the default, 1.
 	Cost int `json:"cost,omitempty"`
+
 	// SpawnedBy is the task that spawned this one as a child.
 	SpawnedBy string `json:"spawned_by,omitempty"`
+
 	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them,
 	// unless the payload is omitted. Client.Steps returns all.
 	StepCount int    `json:"step_count,omitempty" api:"journal.total"`
 	Steps     []Step `json:"steps,omitempty" api:"-"`
+
 	// WaitingFor lists the signals and mailboxes that a suspended task waits for, at most 100.
 	// Unreceived is the number of accepted signals and messages that the handler has not received.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	Unreceived int      `json:"unreceived,omitempty"`
+
 	// FailingStep is the last failed attempt of a step that is still being retried, or nil.
 	// StepErrors has the most recent errors after which a step was retried, oldest first.
 	StepErrors  []TaskError `json:"step_errors,omitempty"`
 	FailingStep *TaskError  `json:"failing_step,omitempty"`
+
 	// RunningStep is the oldest step whose function is running, as the worker last reported it, or
 	// nil. Lists omit it.
 	RunningStep *RunningStep `json:"running_step,omitempty"`
+
 	// StepRetryAt is when the earliest backoff of a step ends, if the task is suspended and waits for
 	// one.
 	StepRetryAt time.Time `json:"step_retry_at,omitzero"`
+
 	// MissedSteps names up to 10 recorded steps that the handler had not reached when it last
 	// suspended or completed.
 	MissedSteps []string `json:"missed_steps,omitempty"`
+
 	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
 	CancelAt        time.Time `json:"cancel_at,omitzero"`
 	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it
+
 	// KeyPrefix starts the idempotency keys of the task's steps, if its ID does not. Iterations has
 	// the current iteration of each name prefix that a checkpoint has forgotten. MessageDigests
 	// identify recent messages, so that an import keeps rejecting their duplicates.
 	KeyPrefix      string            `json:"key_prefix,omitempty"`
 	Iterations     map[string]uint32 `json:"iterations,omitempty" api:"journal.iterations"`
 	MessageDigests []uint64          `json:"message_digests,omitempty" api:"journal.message_digests"`
+
 	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error
 	// messages are then withheld.
 	Redacted bool `json:"redacted,omitempty"`
+
 	// Interruptions has the five most recent interruptions, oldest first.
 	Interruptions []Interruption `json:"interruptions,omitempty"`
 
@@ -170,8 +200,10 @@ type TaskError struct {
 	Cause    string    `json:"cause"`
 	Message  string    `json:"message"`
 	WorkerID string    `json:"worker_id,omitempty"`
+
 	// Summary is the line of Message that names the cause. It is empty if the message is one short line.
 	Summary string `json:"summary,omitempty"`
+
 	// Step is set if it was an attempt of that step that failed, and not the task's attempt.
 	// StepAttempt counts the step's attempts from 1.
 	Step        string `json:"step,omitempty"`
@@ -189,8 +221,9 @@ type Interruption struct {
 
 // RunningStep is a durable step whose function is running.
 type RunningStep struct {
-	Name string        `json:"name"`
-	Age  time.Duration `json:"-"` // how long this call of the function had run when the task was read; JSON has age_seconds
+	Name string `json:"name"`
+	// Age is how long this call of the function had run when the task was read. JSON has age_seconds.
+	Age time.Duration `json:"-"`
 }
 
 // MarshalJSON uses the API's field names.
@@ -262,27 +295,33 @@ func (t *TaskInfo) DecodeResult(result any) error {
 	if string(t.Result) == droppedResult {
 		return errors.New("the result was dropped, because the worker could not encode it")
 	}
+
 	if raw, ok := result.(*Bytes); ok && len(t.Result) > 0 {
 		*raw = bytes.Clone(t.Result)
 		return nil
 	}
+
+	// Only the error tells whether the result is JSON for a []byte.
 	err := json.Unmarshal(t.Result, result)
 	if raw, ok := result.(*[]byte); ok && err != nil && len(t.Result) > 0 {
-		*raw, err = bytes.Clone(t.Result), nil
+		*raw = bytes.Clone(t.Result)
+		return nil
 	}
 	return err
 }
 
+// complete clears OnParentFailure for a task without parents, to which it does not apply.
 func (t *TaskInfo) complete(*rowlockv1.Task) {
 	if len(t.Dependencies) == 0 {
 		t.OnParentFailure = ""
 	}
 }
 
-// seconds converts the API's seconds to a duration. It rounds to microseconds, the servers' precision.
+// seconds converts the API's seconds to a duration. It rounds to microseconds, the servers'
+// precision, and limits the result to the longest duration.
 func seconds(s float64) time.Duration {
-	const most = float64(math.MaxInt64 / int64(time.Microsecond))
-	return time.Duration(min(math.Round(s*1e6), most)) * time.Microsecond
+	const maxMicros = float64(math.MaxInt64 / int64(time.Microsecond))
+	return time.Duration(min(math.Round(s*1e6), maxMicros)) * time.Microsecond
 }
 
 // at converts a protobuf timestamp to a time. It returns the zero time for nil.

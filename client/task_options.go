@@ -3,6 +3,7 @@ package client
 import (
 	"encoding/json"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -10,6 +11,10 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
+
+// An Option only sets fields of the API's NewTask; args.go applies the options to a task. Each
+// exported function that returns an Option must be listed in docs/reference/task-options.md, which
+// a test in cmd/rowlock checks.
 
 // Option configures a task to enqueue. Unset options default to the queue's settings, and the
 // servers validate the values. An option copies its arguments when it is created.
@@ -21,10 +26,10 @@ func Queue(name string) Option {
 }
 
 // Priority sets the priority, from 0 to 9. 9 is leased first, and the default is 5.
-func Priority(p int) Option {
+func Priority(priority int) Option {
 	return func(t *rowlockv1.NewTask) {
-		u := uint32(min(max(p, -1), 1<<16)) // an invalid value stays invalid after the conversion
-		t.Priority = &u
+		// The clamp keeps an invalid value invalid after the conversion, so the servers refuse it.
+		t.Priority = new(uint32(min(max(priority, -1), 1<<16)))
 	}
 }
 
@@ -55,16 +60,18 @@ func MaxWorkerDeaths(n int) Option {
 //
 // It requires feature level 10. The kind must differ from the task's own.
 func OnFinalFailure(kind, queue string) Option {
-	return func(t *rowlockv1.NewTask) { t.OnFailure = &rowlockv1.FailureHandler{Kind: kind, Queue: queue} }
+	return func(t *rowlockv1.NewTask) {
+		t.OnFailure = &rowlockv1.FailureHandler{Kind: kind, Queue: queue}
+	}
 }
 
 // bounded converts n to a uint32. A negative or oversized n becomes the maximum value, which the
 // servers refuse.
 func bounded(n int) uint32 {
 	if n < 0 {
-		return 1<<32 - 1
+		return math.MaxUint32
 	}
-	return uint32(min(uint64(n), 1<<32-1))
+	return uint32(min(uint64(n), math.MaxUint32))
 }
 
 // Timeout limits the duration of each attempt.
@@ -103,7 +110,7 @@ func Unique(key string) Option {
 // Mode is the action to take when a task's unique key is in use.
 type Mode = rowlockv1.UniqueMode
 
-// The modes.
+// The modes of a unique key.
 const (
 	// Reject refuses the new task with ErrConflict.
 	Reject = rowlockv1.UniqueMode_reject
@@ -117,8 +124,8 @@ const (
 )
 
 // UniqueMode sets the mode. The default is Reject.
-func UniqueMode(m Mode) Option {
-	return func(t *rowlockv1.NewTask) { t.UniqueMode = m }
+func UniqueMode(mode Mode) Option {
+	return func(t *rowlockv1.NewTask) { t.UniqueMode = mode }
 }
 
 // Debounce merges calls with the same unique key into one task. The task runs with the latest
@@ -128,8 +135,10 @@ func UniqueMode(m Mode) Option {
 // another kind is not changed: the call creates a new task, which takes over the key.
 func Debounce(key string, delay, limit time.Duration) Option {
 	return func(t *rowlockv1.NewTask) {
-		t.UniqueKey, t.UniqueMode = key, rowlockv1.UniqueMode_debounce
-		t.DelaySeconds, t.DebounceMaxSeconds = delay.Seconds(), limit.Seconds()
+		t.UniqueKey = key
+		t.UniqueMode = rowlockv1.UniqueMode_debounce
+		t.DelaySeconds = delay.Seconds()
+		t.DebounceMaxSeconds = limit.Seconds()
 	}
 }
 
@@ -155,7 +164,10 @@ func Singleton(key string) Option {
 // holds the key between attempts, until it is completed, dead-lettered or cancelled. Ordered cannot
 // be combined with Sticky.
 func Ordered(key string) Option {
-	return func(t *rowlockv1.NewTask) { t.SingletonKey, t.Ordered = key, true }
+	return func(t *rowlockv1.NewTask) {
+		t.SingletonKey = key
+		t.Ordered = true
+	}
 }
 
 // Sticky prefers the worker that last ran a task with this key in the queue, to benefit from its
@@ -189,8 +201,8 @@ func Label(key, value string) Option {
 func Labels(labels map[string]string) Option {
 	labels = maps.Clone(labels)
 	return func(t *rowlockv1.NewTask) {
-		for k, v := range labels {
-			Label(k, v)(t)
+		for key, value := range labels {
+			Label(key, value)(t)
 		}
 	}
 }
@@ -201,9 +213,9 @@ func TraceContext(traceparent string) Option {
 }
 
 // Backoff sets the delay after a failed attempt.
-func Backoff(p BackoffPolicy) Option {
-	p.Delays = slices.Clone(p.Delays)
-	return func(t *rowlockv1.NewTask) { t.Backoff = p.proto() }
+func Backoff(policy BackoffPolicy) Option {
+	policy.Delays = slices.Clone(policy.Delays)
+	return func(t *rowlockv1.NewTask) { t.Backoff = policy.proto() }
 }
 
 // DependsOn runs the task after all given tasks complete.
@@ -229,15 +241,15 @@ type BackoffPolicy struct {
 }
 
 func (p BackoffPolicy) proto() *rowlockv1.Backoff {
-	b := &rowlockv1.Backoff{
+	backoff := &rowlockv1.Backoff{
 		InitialSeconds: p.Initial.Seconds(),
 		MaximumSeconds: p.Maximum.Seconds(),
 		Multiplier:     p.Multiplier,
 	}
-	for _, d := range p.Delays {
-		b.DelaysSeconds = append(b.DelaysSeconds, d.Seconds())
+	for _, delay := range p.Delays {
+		backoff.DelaysSeconds = append(backoff.DelaysSeconds, delay.Seconds())
 	}
-	return b
+	return backoff
 }
 
 // IsZero reports whether nothing is set.
@@ -247,13 +259,18 @@ func (p BackoffPolicy) IsZero() bool {
 
 // MarshalJSON uses the API's field names.
 func (p BackoffPolicy) MarshalJSON() ([]byte, error) {
-	b := p.proto()
+	backoff := p.proto()
 	return json.Marshal(struct {
 		Initial    float64   `json:"initial_seconds,omitzero"`
 		Maximum    float64   `json:"maximum_seconds,omitzero"`
 		Multiplier float64   `json:"multiplier,omitzero"`
 		Delays     []float64 `json:"delays_seconds,omitempty"`
-	}{b.InitialSeconds, b.MaximumSeconds, b.Multiplier, b.DelaysSeconds})
+	}{
+		Initial:    backoff.InitialSeconds,
+		Maximum:    backoff.MaximumSeconds,
+		Multiplier: backoff.Multiplier,
+		Delays:     backoff.DelaysSeconds,
+	})
 }
 
 // When is the parent outcome that lets a dependent task run.
@@ -261,11 +278,13 @@ type When string
 
 // The kinds of dependencies.
 const (
-	OnSuccess When = "success" // the parent has completed
+	// OnSuccess requires the parent to have completed.
+	OnSuccess When = "success"
 	// OnFailure requires the parent to be dead-lettered, cancelled or deleted. If the parent
 	// completes, the dependent task is cancelled with the reason not_needed.
 	OnFailure When = "failure"
-	OnEnd     When = "any" // the parent has ended, with any outcome
+	// OnEnd requires the parent to have ended, with any outcome.
+	OnEnd When = "any"
 )
 
 func (w When) proto() rowlockv1.Dependency_When {
@@ -285,11 +304,13 @@ func DependsOnFailure(ids ...string) Option { return dependencies(OnFailure, ids
 // DependsOnEnd runs the task after all given tasks finish, whatever their outcome.
 func DependsOnEnd(ids ...string) Option { return dependencies(OnEnd, ids) }
 
+// dependencies returns an option that adds parents by their task IDs.
 func dependencies(when When, ids []string) Option {
 	ids = slices.Clone(ids)
 	return func(t *rowlockv1.NewTask) {
 		for _, id := range ids {
-			t.Dependencies = append(t.Dependencies, &rowlockv1.Dependency{TaskId: id, When: when.proto()})
+			parent := &rowlockv1.Dependency{TaskId: id, When: when.proto()}
+			t.Dependencies = append(t.Dependencies, parent)
 		}
 	}
 }
@@ -310,11 +331,13 @@ func AfterFailure(refs ...string) Option { return members(OnFailure, refs) }
 // outcome.
 func AfterEnd(refs ...string) Option { return members(OnEnd, refs) }
 
+// members returns an option that adds parents by their names in the task's graph.
 func members(when When, refs []string) Option {
 	refs = slices.Clone(refs)
 	return func(t *rowlockv1.NewTask) {
 		for _, ref := range refs {
-			t.Dependencies = append(t.Dependencies, &rowlockv1.Dependency{Ref: ref, When: when.proto()})
+			parent := &rowlockv1.Dependency{Ref: ref, When: when.proto()}
+			t.Dependencies = append(t.Dependencies, parent)
 		}
 	}
 }
