@@ -23,16 +23,22 @@ type KeyLimits struct {
 // requires feature level 9.
 func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimits) error {
 	req := &rowlockv1.SetKeyLimitsRequest{Name: queue, RequestId: requestID(ctx)}
-	for _, k := range keys {
-		if k.MaxRunning < 0 { // the conversion would make it the largest limit
-			return refuse("MaxRunning of the fair key %q must not be negative", k.FairKey)
+	for _, key := range keys {
+		if key.MaxRunning < 0 { // the conversion would make it the largest limit
+			return refuse("MaxRunning of the fair key %q must not be negative", key.FairKey)
 		}
-		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{FairKey: k.FairKey, MaxRunning: new(bounded(k.MaxRunning)), Rate: convert[rowlockv1.Rate](&k.Rate)})
+		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{
+			FairKey:    key.FairKey,
+			MaxRunning: new(bounded(key.MaxRunning)),
+			Rate:       convert[rowlockv1.Rate](&key.Rate),
+		})
 	}
-	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a limit for one fair key"); err != nil {
+
+	err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a limit for one fair key")
+	if err != nil {
 		return err
 	}
-	_, err := q.service.SetKeyLimits(ctx, req)
+	_, err = q.service.SetKeyLimits(ctx, req)
 	return err
 }
 
@@ -43,25 +49,34 @@ type KeyQuery struct {
 	// Only is held, limited or breaker, to select the keys that have a hold, their own limits or an
 	// open breaker, ordered by name.
 	Only string
+
 	// FairKey selects exactly this key, even if it is not in use.
 	FairKey string
+
 	// PageSize is 1 to 1,000. The default is 100.
 	PageSize int `api:"limit"`
+
 	// Cursor resumes after an earlier page.
 	Cursor string
-	Stale  bool
+
+	// Stale reads the local state of the member that responds, which may lag behind the leader.
+	Stale bool
 }
 
 // KeyPage is a page of a queue's fair keys.
 type KeyPage struct {
 	Keys []KeyInfo `json:"keys"`
+
 	// Holds has, on the first page, the hold on the whole queue and the holds on kinds.
 	Holds []Hold `json:"holds,omitempty"`
+
 	// NextCursor is empty on the last page.
 	NextCursor string `json:"next_cursor,omitempty"`
+
 	// Approximate reports that a key was skipped. That key has fewer than twice as many pending tasks
 	// as the last one listed.
 	Approximate bool `json:"approximate,omitempty"`
+
 	// Breakers has, on the first page, the open circuit breakers of up to 1,000 kinds.
 	Breakers []Breaker `json:"breakers,omitempty"`
 }
@@ -85,7 +100,9 @@ func (q Queues) Keys(ctx context.Context, queue string, query KeyQuery) (*KeyPag
 	req.Name = queue
 	resp, err := q.service.ListKeys(ctx, req)
 	if err != nil && fromError(err).Code == codes.Unimplemented {
-		err = cmp.Or(q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a list of fair keys"), err)
+		// An older server lacks the method. The error about the feature level says what to do.
+		levelErr := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a list of fair keys")
+		err = cmp.Or(levelErr, err)
 	}
 	return one[KeyPage](resp, err)
 }

@@ -20,23 +20,29 @@ type ScheduleHealth struct {
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`
 	TaskID    string `json:"task_id,omitempty"` // the task that failed, waits or blocks
+
 	// LastRun may be unfinished. It and LastSuccess are nil if there is none.
 	LastRun     *ScheduleRun `json:"last_run,omitempty"`
 	LastSuccess *ScheduleRun `json:"last_success,omitempty"`
+
 	// Usual is the median duration of the recent successful runs, or 0. Slow reports that an
 	// unfinished run or the last run takes far longer.
 	Usual time.Duration `json:"-"` // JSON has usual_seconds
 	Slow  bool          `json:"slow,omitempty"`
+
 	// RecentRuns has up to 20 runs and series of skipped or missed ticks, newest first. LostTicks
 	// counts such ticks since LastRun.
 	RecentRuns []ScheduleRun `json:"recent_runs,omitempty"`
 	LostTicks  int           `json:"lost_ticks,omitempty"`
+
 	// Since is, for an unhealthy schedule, when the run failed, or else the time of the tick that
 	// Reason is about.
 	Since time.Time `json:"since,omitzero"`
+
 	// LatestProblemAt is, for an unhealthy schedule, when its newest problem arose. Pass it to
 	// Schedules.Acknowledge.
 	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
+
 	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is
 	// paused, if its author or reason is known.
 	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
@@ -62,12 +68,14 @@ func (h ScheduleHealth) MarshalJSON() ([]byte, error) {
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
 type ScheduleRun struct {
 	NominalAt time.Time `json:"nominal_at,omitzero"`
+
 	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and
 	// skipped or missed for a series.
 	Outcome    string `json:"outcome"`
 	TaskID     string `json:"task_id,omitempty"`
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`
+
 	// Duration is the time since the run was created, including waiting and retries.
 	Duration time.Duration `json:"-"` // JSON has duration_seconds
 	EndedAt  time.Time     `json:"ended_at,omitzero"`
@@ -88,14 +96,18 @@ func (r ScheduleRun) MarshalJSON() ([]byte, error) {
 // SucceedWithin reports the schedule as overdue if a run has not succeeded within d, at least 1 s,
 // of its tick. It does not stop a run.
 func SucceedWithin(d time.Duration) ScheduleOption {
-	return func(r *rowlockv1.PutScheduleRequest) error { r.DeadlineSeconds = d.Seconds(); return nil }
+	return func(req *rowlockv1.PutScheduleRequest) error {
+		req.DeadlineSeconds = d.Seconds()
+		return nil
+	}
 }
 
 // Unhealthy is like List, but yields only the schedules that need attention. Servers that are too
 // old to report health return all schedules, with the verdict unknown.
 func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
-		return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true})
+		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true}
+		return s.page(ctx, req)
 	})
 }
 
@@ -103,7 +115,11 @@ func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*Sche
 // LatestProblemAt of the health that you saw. If the schedule has had another problem since, the
 // call fails with the reason failed_again. The reason is optional, and has up to 256 bytes.
 func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time, reason string) error {
-	req := &rowlockv1.AcknowledgeScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)}
+	req := &rowlockv1.AcknowledgeScheduleRequest{
+		Name:      name,
+		Reason:    reason,
+		RequestId: requestID(ctx),
+	}
 	if !seen.IsZero() {
 		req.SeenAt = timestamppb.New(seen)
 	}
@@ -125,6 +141,7 @@ type QueueHealth struct {
 	// due and no running task has shown progress for 30 minutes. They do not affect the verdict.
 	FailingWarning string `json:"failing_warning,omitempty"`
 	HungWarning    string `json:"hung_warning,omitempty"`
+
 	// BreakerWarning is set if the circuit breaker of a kind has been open for 15 minutes.
 	BreakerWarning string `json:"breaker_warning,omitempty"`
 }

@@ -23,30 +23,37 @@ type HoldTarget struct {
 	WholeQueue bool   `json:"whole_queue,omitempty"`
 }
 
-func holdTargetOf(p *rowlockv1.HoldTarget) HoldTarget {
-	switch t := p.GetTarget().(type) {
+// holdTargetOf converts a target from the API, where an empty name selects the tasks without a fair
+// key or kind.
+func holdTargetOf(wire *rowlockv1.HoldTarget) HoldTarget {
+	switch target := wire.GetTarget().(type) {
 	case *rowlockv1.HoldTarget_FairKey:
-		return HoldTarget{FairKey: t.FairKey, NoFairKey: t.FairKey == ""}
+		return HoldTarget{FairKey: target.FairKey, NoFairKey: target.FairKey == ""}
 	case *rowlockv1.HoldTarget_Kind:
-		return HoldTarget{Kind: t.Kind, NoKind: t.Kind == ""}
+		return HoldTarget{Kind: target.Kind, NoKind: target.Kind == ""}
 	}
-	return HoldTarget{WholeQueue: p.GetWholeQueue()}
+	return HoldTarget{WholeQueue: wire.GetWholeQueue()}
 }
 
+// proto converts the target for the API. It returns ErrInvalid unless exactly one field is set.
 func (t HoldTarget) proto() (*rowlockv1.HoldTarget, error) {
-	p := &rowlockv1.HoldTarget{}
+	wire := &rowlockv1.HoldTarget{}
 	switch {
 	case t.FairKey != "" || t.NoFairKey:
-		p.Target = &rowlockv1.HoldTarget_FairKey{FairKey: t.FairKey}
+		wire.Target = &rowlockv1.HoldTarget_FairKey{FairKey: t.FairKey}
 	case t.Kind != "" || t.NoKind:
-		p.Target = &rowlockv1.HoldTarget_Kind{Kind: t.Kind}
+		wire.Target = &rowlockv1.HoldTarget_Kind{Kind: t.Kind}
 	case t.WholeQueue:
-		p.Target = &rowlockv1.HoldTarget_WholeQueue{WholeQueue: true}
+		wire.Target = &rowlockv1.HoldTarget_WholeQueue{WholeQueue: true}
 	}
-	if p.Target == nil || holdTargetOf(p) != t {
-		return nil, refuse("a hold's target must have exactly one of FairKey, NoFairKey, Kind, NoKind and WholeQueue")
+
+	// The switch takes only the first field that is set, so a target with several does not convert
+	// back to itself.
+	if wire.Target == nil || holdTargetOf(wire) != t {
+		return nil, refuse(
+			"a hold's target must have exactly one of FairKey, NoFairKey, Kind, NoKind and WholeQueue")
 	}
-	return p, nil
+	return wire, nil
 }
 
 // Hold keeps tasks from starting.
@@ -61,27 +68,39 @@ type Hold struct {
 	TaskID string    `json:"task_id,omitempty"`
 }
 
-// Hold keeps the target's tasks from starting for d, which must be positive or UntilLifted. They
-// are still accepted, keep their order and use no attempt, but their time to live keeps running.
-// Running tasks continue. The reason can have up to 256 bytes, and everyone who may observe the
-// queue can read it. Hold creates the queue if necessary, and requires feature level 9.
+// Hold keeps the target's tasks from starting for a duration, which must be positive or
+// UntilLifted. They are still accepted, keep their order and use no attempt, but their time to live
+// keeps running. Running tasks continue. The reason can have up to 256 bytes, and everyone who may
+// observe the queue can read it. Hold creates the queue if necessary, and requires feature level 9.
 //
 // It returns the hold that is now in force, which is an earlier one if that ends later. To shorten
 // a hold, lift it first. The result is zero if the hold has already ended.
-func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d time.Duration, reason string) (*Hold, error) {
-	t, err := target.proto()
+func (q Queues) Hold(
+	ctx context.Context,
+	queue string,
+	target HoldTarget,
+	duration time.Duration,
+	reason string,
+) (*Hold, error) {
+	wireTarget, err := target.proto()
 	if err != nil {
 		return nil, err
 	}
-	if d <= 0 {
+	if duration <= 0 {
 		return nil, refuse("a hold's duration must be positive, or UntilLifted")
 	}
 	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 		return nil, err
 	}
-	req := &rowlockv1.HoldTasksRequest{Name: queue, Target: t, Reason: reason, RequestId: requestID(ctx)}
-	if d != UntilLifted {
-		req.ForSeconds = new(d.Seconds())
+
+	req := &rowlockv1.HoldTasksRequest{
+		Name:      queue,
+		Target:    wireTarget,
+		Reason:    reason,
+		RequestId: requestID(ctx),
+	}
+	if duration != UntilLifted {
+		req.ForSeconds = new(duration.Seconds())
 	}
 	resp, err := q.service.HoldTasks(ctx, req)
 	return one[Hold](resp.GetHold(), err)
@@ -91,13 +110,15 @@ func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d tim
 // whether it had either. Holds on other targets remain, even if they cover the same tasks. It
 // requires feature level 9.
 func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool, error) {
-	t, err := target.proto()
+	wireTarget, err := target.proto()
 	if err != nil {
 		return false, err
 	}
 	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 		return false, err
 	}
-	resp, err := q.service.LiftHold(ctx, &rowlockv1.LiftHoldRequest{Name: queue, Target: t, RequestId: requestID(ctx)})
+
+	req := &rowlockv1.LiftHoldRequest{Name: queue, Target: wireTarget, RequestId: requestID(ctx)}
+	resp, err := q.service.LiftHold(ctx, req)
 	return resp.GetLifted(), err
 }

@@ -15,39 +15,52 @@ import (
 
 // QueueInfo is a queue with its task counts.
 type QueueInfo struct {
-	Name       string `json:"name"`
-	Paused     bool   `json:"paused"`
-	Draining   bool   `json:"draining"`
+	Name     string `json:"name"`
+	Paused   bool   `json:"paused"`
+	Draining bool   `json:"draining"`
+
+	// The current number of tasks in each state.
 	Pending    uint64 `json:"pending"`
 	Scheduled  uint64 `json:"scheduled"`
 	Blocked    uint64 `json:"blocked"`
 	Running    uint64 `json:"running"`
 	DeadLetter uint64 `json:"dead_letter"`
+
 	// Totals since the queue was created.
 	CompletedTotal      uint64 `json:"completed_total"`
 	CancelledTotal      uint64 `json:"cancelled_total"`
 	FailedAttemptsTotal uint64 `json:"failed_attempts_total"`
 	EnqueuedTotal       uint64 `json:"enqueued_total"`
+
 	// OldestPendingAt is the enqueue time of the oldest pending task that is not held.
-	OldestPendingAt time.Time     `json:"oldest_pending_at,omitzero"`
-	Settings        QueueSettings `json:"settings"`
+	OldestPendingAt time.Time `json:"oldest_pending_at,omitzero"`
+
+	Settings QueueSettings `json:"settings"`
+
 	// HistoryTasks and HistoryBytes are the number and size of retained finished tasks.
 	HistoryTasks uint64 `json:"history_tasks"`
 	HistoryBytes uint64 `json:"history_bytes"`
+
 	// Workers is the number of connected workers that serve the queue.
 	Workers int `json:"workers"`
+
 	// LiveBytes is the payload size of live tasks, excluding dead letters. QueueSettings.MaxBytes
 	// limits it.
 	LiveBytes uint64 `json:"live_bytes"`
+
 	// JournalBytes is the size of their journals. Get sets it if the queue has MaxBytes.
-	JournalBytes uint64      `json:"journal_bytes,omitempty"`
-	Health       QueueHealth `json:"health,omitzero"`
+	JournalBytes uint64 `json:"journal_bytes,omitempty"`
+
+	Health QueueHealth `json:"health,omitzero"`
+
 	// Held is the number of pending tasks that are held. It is nil if the queue has no holds.
 	Held *uint64 `json:"held,omitempty"`
+
 	// OpenBreakers is nil if no circuit breaker is open.
 	OpenBreakers *OpenBreakers `json:"open_breakers,omitempty"`
 }
 
+// complete sets the health verdict to unknown if the server is too old to report it.
 func (q *QueueInfo) complete(*rowlockv1.Queue) {
 	q.Health.Verdict = cmp.Or(q.Health.Verdict, "unknown")
 }
@@ -64,41 +77,53 @@ type QueueSettings struct {
 	Retention       time.Duration
 	RetentionBytes  uint64
 	RetentionTasks  uint64
+
 	// MaxRunning limits the running tasks of the queue, and KeyMaxRunning those of each fair key.
 	// Zero is unlimited.
 	MaxRunning    int
 	KeyMaxRunning int
+
 	// Rate limits the start rate of the queue, and KeyRate that of each fair key. Zero is unlimited.
 	Rate    RateLimit
 	KeyRate RateLimit
+
 	// FairWeights is the number of tasks leased per turn for each fair key, 1 to 1,000. The default
 	// is 1. The key "" applies to tasks without a key.
 	FairWeights map[string]int
+
 	// PriorityAging is the waiting time that is equivalent to one priority level. Zero means strict
 	// priority.
 	PriorityAging time.Duration
+
 	// StickyWait is how long a task waits for the worker of its sticky key. The default is 5 s.
 	StickyWait time.Duration
+
 	// MaxTasks limits the live tasks, excluding dead letters, and MaxBytes their total payload size.
 	// Further tasks are refused with ErrQueueFull. Zero is unlimited.
 	MaxTasks uint64
 	MaxBytes uint64
+
 	// DeadLetterQueue is the queue that receives this queue's dead letters. If empty, they stay in
 	// this queue.
 	DeadLetterQueue string
+
 	// DeadLetterRetention is how long the dead letters in this queue are kept. If zero, they stay.
 	// Members of workflows and batches never expire.
 	DeadLetterRetention time.Duration
+
 	// KeepStepValues makes the tasks that finish in this queue keep the values of their steps, up to
 	// 1 MiB for each task. Otherwise they keep only checkpoints and values of up to 256 bytes.
 	KeepStepValues bool
+
 	// Fairness says what the fair keys share. The default is FairnessTurns, which QueueInfo reports
 	// as empty.
 	Fairness Fairness
+
 	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks
 	// that a signal or a child has woken, new children, and tasks whose parents have finished. It
 	// requires feature level 11.
 	BegunFirst bool
+
 	// Breaker says which tasks share a circuit breaker. The default is BreakerOff, which QueueInfo
 	// reports as empty.
 	Breaker BreakerMode
@@ -116,11 +141,12 @@ const (
 	FairnessTime Fairness = "time"
 )
 
-func fairnessOf(p *rowlockv1.QueueSettings_Fairness) Fairness {
-	if p == nil {
+// fairnessOf converts the API's setting. It returns "" if that is not set.
+func fairnessOf(setting *rowlockv1.QueueSettings_Fairness) Fairness {
+	if setting == nil {
 		return ""
 	}
-	return Fairness(p.String())
+	return Fairness(setting.String())
 }
 
 // proto returns nil if f is empty or unknown.
@@ -156,36 +182,53 @@ func (r RateLimit) MarshalJSON() ([]byte, error) {
 // MarshalJSON uses the API's field names.
 func (s QueueSettings) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
-		MaxAttempts     int            `json:"max_attempts"`
-		MaxWorkerDeaths int            `json:"max_worker_deaths"`
-		Timeout         float64        `json:"timeout_seconds"`
-		TTL             float64        `json:"ttl_seconds"`
-		Backoff         BackoffPolicy  `json:"backoff"`
-		Retention       float64        `json:"retention_seconds"`
-		RetentionBytes  uint64         `json:"retention_bytes"`
-		RetentionTasks  uint64         `json:"retention_tasks"`
-		MaxRunning      int            `json:"max_running,omitzero"`
-		KeyMaxRunning   int            `json:"key_max_running,omitzero"`
-		Rate            RateLimit      `json:"rate,omitzero"`
-		KeyRate         RateLimit      `json:"key_rate,omitzero"`
-		FairWeights     map[string]int `json:"fair_weights,omitempty"`
-		PriorityAging   float64        `json:"priority_aging_seconds,omitzero"`
-		StickyWait      float64        `json:"sticky_wait_seconds,omitzero"`
-		MaxTasks        uint64         `json:"max_tasks"`
-		MaxBytes        uint64         `json:"max_bytes"`
-		DeadLetterQueue string         `json:"dead_letter_queue"`
-
-		DeadLetterRetention float64     `json:"dead_letter_retention_seconds,omitzero"`
-		KeepStepValues      bool        `json:"keep_step_values,omitzero"`
-		Fairness            Fairness    `json:"fairness,omitzero"`
-		BegunFirst          bool        `json:"begun_first,omitzero"`
-		Breaker             BreakerMode `json:"breaker,omitzero"`
+		MaxAttempts         int            `json:"max_attempts"`
+		MaxWorkerDeaths     int            `json:"max_worker_deaths"`
+		Timeout             float64        `json:"timeout_seconds"`
+		TTL                 float64        `json:"ttl_seconds"`
+		Backoff             BackoffPolicy  `json:"backoff"`
+		Retention           float64        `json:"retention_seconds"`
+		RetentionBytes      uint64         `json:"retention_bytes"`
+		RetentionTasks      uint64         `json:"retention_tasks"`
+		MaxRunning          int            `json:"max_running,omitzero"`
+		KeyMaxRunning       int            `json:"key_max_running,omitzero"`
+		Rate                RateLimit      `json:"rate,omitzero"`
+		KeyRate             RateLimit      `json:"key_rate,omitzero"`
+		FairWeights         map[string]int `json:"fair_weights,omitempty"`
+		PriorityAging       float64        `json:"priority_aging_seconds,omitzero"`
+		StickyWait          float64        `json:"sticky_wait_seconds,omitzero"`
+		MaxTasks            uint64         `json:"max_tasks"`
+		MaxBytes            uint64         `json:"max_bytes"`
+		DeadLetterQueue     string         `json:"dead_letter_queue"`
+		DeadLetterRetention float64        `json:"dead_letter_retention_seconds,omitzero"`
+		KeepStepValues      bool           `json:"keep_step_values,omitzero"`
+		Fairness            Fairness       `json:"fairness,omitzero"`
+		BegunFirst          bool           `json:"begun_first,omitzero"`
+		Breaker             BreakerMode    `json:"breaker,omitzero"`
 	}{
-		s.MaxAttempts, s.MaxWorkerDeaths, s.Timeout.Seconds(), s.TTL.Seconds(), s.Backoff, s.Retention.Seconds(),
-		s.RetentionBytes, s.RetentionTasks,
-		s.MaxRunning, s.KeyMaxRunning, s.Rate, s.KeyRate, s.FairWeights, s.PriorityAging.Seconds(), s.StickyWait.Seconds(),
-		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue, s.DeadLetterRetention.Seconds(), s.KeepStepValues,
-		s.Fairness, s.BegunFirst, s.Breaker,
+		MaxAttempts:         s.MaxAttempts,
+		MaxWorkerDeaths:     s.MaxWorkerDeaths,
+		Timeout:             s.Timeout.Seconds(),
+		TTL:                 s.TTL.Seconds(),
+		Backoff:             s.Backoff,
+		Retention:           s.Retention.Seconds(),
+		RetentionBytes:      s.RetentionBytes,
+		RetentionTasks:      s.RetentionTasks,
+		MaxRunning:          s.MaxRunning,
+		KeyMaxRunning:       s.KeyMaxRunning,
+		Rate:                s.Rate,
+		KeyRate:             s.KeyRate,
+		FairWeights:         s.FairWeights,
+		PriorityAging:       s.PriorityAging.Seconds(),
+		StickyWait:          s.StickyWait.Seconds(),
+		MaxTasks:            s.MaxTasks,
+		MaxBytes:            s.MaxBytes,
+		DeadLetterQueue:     s.DeadLetterQueue,
+		DeadLetterRetention: s.DeadLetterRetention.Seconds(),
+		KeepStepValues:      s.KeepStepValues,
+		Fairness:            s.Fairness,
+		BegunFirst:          s.BegunFirst,
+		Breaker:             s.Breaker,
 	})
 }
 
@@ -201,13 +244,16 @@ func (c *Client) Queues() Queues { return Queues{c, c.queues} }
 // Page returns up to limit queues (1 to 1,000; default 100), ordered by name, and the next cursor,
 // which is empty on the last page.
 func (q Queues) Page(ctx context.Context, cursor string, limit int) ([]*QueueInfo, string, error) {
-	resp, err := q.service.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Cursor: cursor, Limit: bounded(limit)})
+	req := &rowlockv1.ListQueuesRequest{Cursor: cursor, Limit: bounded(limit)}
+	resp, err := q.service.ListQueues(ctx, req)
 	return onePage[QueueInfo](resp.GetQueues(), resp.GetNextCursor(), err)
 }
 
 // List iterates over all queues, ordered by name. It stops after the first error.
 func (q Queues) List(ctx context.Context) iter.Seq2[*QueueInfo, error] {
-	return pages("", func(cursor string) ([]*QueueInfo, string, error) { return q.Page(ctx, cursor, 0) })
+	return pages("", func(cursor string) ([]*QueueInfo, string, error) {
+		return q.Page(ctx, cursor, 0 /* limit */)
+	})
 }
 
 // Get returns a queue, or ErrNotFound.
@@ -219,40 +265,56 @@ func (q Queues) Get(ctx context.Context, name string) (*QueueInfo, error) {
 // Set changes the settings listed in fields, by their API names such as max_attempts,
 // timeout_seconds or backoff. Without fields, it changes all non-zero settings. It creates the
 // queue if necessary.
-func (q Queues) Set(ctx context.Context, name string, s QueueSettings, fields ...string) (*QueueInfo, error) {
-	if s.Fairness != "" && s.Fairness.proto() == nil {
-		return nil, &Error{Code: codes.InvalidArgument, Message: fmt.Sprintf("Fairness must be turns or time, not %q", s.Fairness)}
+func (q Queues) Set(
+	ctx context.Context,
+	name string,
+	settings QueueSettings,
+	fields ...string,
+) (*QueueInfo, error) {
+	if settings.Fairness != "" && settings.Fairness.proto() == nil {
+		return nil, &Error{
+			Code:    codes.InvalidArgument,
+			Message: fmt.Sprintf("Fairness must be turns or time, not %q", settings.Fairness),
+		}
 	}
-	if s.Breaker != "" && s.Breaker.proto() == nil {
-		return nil, refuse("Breaker must be kind, key or off, not %q", s.Breaker)
+	if settings.Breaker != "" && settings.Breaker.proto() == nil {
+		return nil, refuse("Breaker must be kind, key or off, not %q", settings.Breaker)
 	}
+
 	resp, err := q.service.SetQueue(ctx, &rowlockv1.SetQueueRequest{
-		Name: name, Settings: convert[rowlockv1.QueueSettings](&s), Fields: fields, RequestId: requestID(ctx),
+		Name:      name,
+		Settings:  convert[rowlockv1.QueueSettings](&settings),
+		Fields:    fields,
+		RequestId: requestID(ctx),
 	})
 	return one[QueueInfo](resp.GetQueue(), withOptionNames(err))
 }
 
 // Pause stops dispatch from a queue. New tasks are still accepted.
 func (q Queues) Pause(ctx context.Context, name string) error {
-	_, err := q.service.PauseQueue(ctx, &rowlockv1.PauseQueueRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.PauseQueueRequest{Name: name, RequestId: requestID(ctx)}
+	_, err := q.service.PauseQueue(ctx, req)
 	return err
 }
 
 // Resume undoes Pause and Drain. Holds remain; see Lift.
 func (q Queues) Resume(ctx context.Context, name string) error {
-	_, err := q.service.ResumeQueue(ctx, &rowlockv1.ResumeQueueRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.ResumeQueueRequest{Name: name, RequestId: requestID(ctx)}
+	_, err := q.service.ResumeQueue(ctx, req)
 	return err
 }
 
 // Drain rejects new tasks while existing ones run.
 func (q Queues) Drain(ctx context.Context, name string) error {
-	_, err := q.service.DrainQueue(ctx, &rowlockv1.DrainQueueRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.DrainQueueRequest{Name: name, RequestId: requestID(ctx)}
+	_, err := q.service.DrainQueue(ctx, req)
 	return err
 }
 
 // Purge asynchronously deletes the tasks that are waiting now, and returns their number.
 func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
-	resp, err := q.service.PurgeQueue(ctx, &rowlockv1.PurgeQueueRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.PurgeQueueRequest{Name: name, RequestId: requestID(ctx)}
+	resp, err := q.service.PurgeQueue(ctx, req)
 	return resp.GetTasks(), err
 }
 
@@ -260,9 +322,11 @@ func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
 // live tasks, including dead letters, or is another queue's dead-letter queue. Enqueueing to the
 // same name creates the queue again.
 func (q Queues) Delete(ctx context.Context, name string) error {
-	resp, err := q.service.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)}
+	resp, err := q.service.DeleteQueue(ctx, req)
 	if warning := resp.GetWarning(); warning != "" {
-		q.client.warnings.WarnContext(ctx, "deleted a queue that is in use", "queue", name, "warning", warning)
+		q.client.warnings.WarnContext(ctx, "deleted a queue that is in use",
+			"queue", name, "warning", warning)
 	}
 	return err
 }

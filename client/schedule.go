@@ -15,30 +15,41 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the calls that manage one schedule, and their results. The options of a put are in
+// schedule_options.go, the synchronization of declared schedules in schedule_sync.go, and the
+// health of a schedule in health.go.
+
 // ScheduleInfo is a snapshot of a schedule. Times that do not apply are zero.
 type ScheduleInfo struct {
-	Name       string `json:"name"`
-	Expression string `json:"expression" api:"spec.expression"`         // multiple expressions are separated by newlines
+	Name string `json:"name"`
+
+	// Expression says when the schedule fires. Multiple expressions are separated by newlines.
+	Expression string `json:"expression" api:"spec.expression"`
 	TimeZone   string `json:"time_zone,omitempty" api:"spec.time_zone"` // empty means UTC
 	// Description says in English when the schedule fires. Older servers omit it.
 	Description string `json:"description,omitempty"`
+
 	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a
 	// mistyped placeholder, and earlier runs that fail with an outdated definition.
 	Warnings []string `json:"warnings,omitempty" api:"-"`
+
 	// Jitter is the maximum delay of a tick after its nominal time.
 	Jitter  time.Duration `json:"-" api:"spec.jitter"` // JSON has jitter_seconds
 	StartAt time.Time     `json:"start_at,omitzero" api:"spec.start_at"`
 	EndAt   time.Time     `json:"end_at,omitzero" api:"spec.end_at"`
-	Queue   string        `json:"queue" api:"task.queue"`
-	Kind    string        `json:"kind" api:"task.kind"`
+
+	Queue string `json:"queue" api:"task.queue"`
+	Kind  string `json:"kind" api:"task.kind"`
 	// Payload is the payload template. Lists omit it.
-	Payload []byte        `json:"payload,omitempty" api:"task.payload"`
+	Payload []byte `json:"payload,omitempty" api:"task.payload"`
+
 	Misfire Misfire       `json:"misfire" api:"misfire.policy"`
 	CatchUp int           `json:"catch_up_ticks,omitempty" api:"misfire.catch_up_ticks"`
 	Grace   time.Duration `json:"-" api:"misfire.grace"` // JSON has grace_seconds
 	Overlap Overlap       `json:"overlap"`
 	// HistoryTicks is the minimum number of ticks kept in the history.
 	HistoryTicks int `json:"history_ticks"`
+
 	// MaxRuns stops the schedule after that many ticks have enqueued a task, and MaxFailures after
 	// that many consecutive dead letters. Zero is unlimited. Runs and Failures are the current
 	// counts, if the limits are set. Ended is max_runs or max_failures once a limit is reached.
@@ -47,15 +58,19 @@ type ScheduleInfo struct {
 	Runs        int    `json:"runs,omitempty"`
 	Failures    int    `json:"failures,omitempty"`
 	Ended       string `json:"ended,omitempty"`
-	Paused      bool   `json:"paused"`
-	Revision    uint64 `json:"revision"` // the number of puts
+
+	Paused   bool   `json:"paused"`
+	Revision uint64 `json:"revision"` // the number of puts
+
 	// NextAt is the nominal time of the next tick, and NextDueAt includes its jitter. NextTimes has
 	// up to five upcoming ticks; lists omit it.
 	NextAt    time.Time   `json:"next_at,omitzero"`
 	NextDueAt time.Time   `json:"next_due_at,omitzero"`
 	NextTimes []time.Time `json:"next_times,omitempty"`
+
 	// QueuedAt is the nominal time of the tick that is waiting for earlier tasks.
 	QueuedAt time.Time `json:"queued_at,omitzero"`
+
 	// LiveTasks is the number of unfinished tasks, excluding backfills. LiveTaskIDs lists them,
 	// oldest first; lists omit it.
 	LiveTasks   int      `json:"live_tasks"`
@@ -63,27 +78,35 @@ type ScheduleInfo struct {
 	// LiveWorkflowIDs and LiveBatchIDs are the workflows and batches counted in LiveTasks.
 	LiveWorkflowIDs []string `json:"live_workflow_ids,omitempty"`
 	LiveBatchIDs    []string `json:"live_batch_ids,omitempty"`
+
 	// GroupTasks is the number of tasks in each tick's workflow or batch, or 0 for a single-task
 	// schedule.
-	GroupTasks int       `json:"group_tasks,omitempty" api:"-"`
-	CreatedAt  time.Time `json:"created_at,omitzero"`
-	UpdatedAt  time.Time `json:"updated_at,omitzero"` // the time of the last put
+	GroupTasks int `json:"group_tasks,omitempty" api:"-"`
+
+	CreatedAt time.Time `json:"created_at,omitzero"`
+	UpdatedAt time.Time `json:"updated_at,omitzero"` // the time of the last put
+
 	// Deadline is the value of SucceedWithin, or 0.
 	Deadline time.Duration `json:"-"` // JSON has deadline_seconds
 	// EffectiveDeadline is the deadline of the next run: Deadline, or else the default. Lists omit it.
-	EffectiveDeadline time.Duration  `json:"-"` // JSON has effective_deadline_seconds
-	Health            ScheduleHealth `json:"health,omitzero"`
+	EffectiveDeadline time.Duration `json:"-"` // JSON has effective_deadline_seconds
+
+	Health ScheduleHealth `json:"health,omitzero"`
+
 	// Task, Workflow or Batch is what each tick enqueues, with all options, in the API's form.
 	Task     *rowlockv1.NewTask           `json:"-"`
 	Workflow *rowlockv1.ScheduledWorkflow `json:"-"`
 	Batch    *rowlockv1.ScheduledBatch    `json:"-"`
+
 	// Redacted is set if payloads are withheld, because the token has only the viewer role.
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-func (s *ScheduleInfo) complete(p *rowlockv1.Schedule) {
+// complete sets the fields that the API's message lacks. A server that is too old to report health
+// gets the verdict unknown.
+func (s *ScheduleInfo) complete(schedule *rowlockv1.Schedule) {
 	s.GroupTasks = len(s.Workflow.GetTasks()) + len(s.Batch.GetTasks())
-	if p.GetHealth() == nil {
+	if schedule.GetHealth() == nil {
 		s.Health.Verdict = "unknown"
 	}
 }
@@ -97,13 +120,19 @@ func (s ScheduleInfo) MarshalJSON() ([]byte, error) {
 		GraceSeconds     float64 `json:"grace_seconds"`
 		DeadlineSeconds  float64 `json:"deadline_seconds,omitzero"`
 		EffectiveSeconds float64 `json:"effective_deadline_seconds,omitzero"`
-	}{plain(s), s.Jitter.Seconds(), s.Grace.Seconds(), s.Deadline.Seconds(), s.EffectiveDeadline.Seconds()})
+	}{
+		plain:            plain(s),
+		JitterSeconds:    s.Jitter.Seconds(),
+		GraceSeconds:     s.Grace.Seconds(),
+		DeadlineSeconds:  s.Deadline.Seconds(),
+		EffectiveSeconds: s.EffectiveDeadline.Seconds(),
+	})
 }
 
 // Misfire is the policy for ticks that are later than the grace period, for example after an outage.
 type Misfire string
 
-// The policies.
+// The misfire policies.
 const (
 	MisfireFireOnce Misfire = "fire_once" // only the latest missed tick fires
 	MisfireSkip     Misfire = "skip"      // no missed tick fires
@@ -113,12 +142,16 @@ const (
 // Overlap is the policy for a tick while a task from an earlier tick is unfinished.
 type Overlap string
 
-// The policies.
+// The overlap policies.
 const (
-	OverlapSkip      Overlap = "skip"      // the tick is skipped
-	OverlapAllow     Overlap = "allow"     // the tick enqueues another task, up to 1,000 unfinished ones
-	OverlapQueueOne  Overlap = "queue_one" // the tick waits for the earlier tasks; further ticks are skipped meanwhile
-	OverlapTerminate Overlap = "terminate" // the tick cancels the earlier tasks and fires immediately
+	// OverlapSkip skips the tick.
+	OverlapSkip Overlap = "skip"
+	// OverlapAllow enqueues another task, up to 1,000 unfinished ones.
+	OverlapAllow Overlap = "allow"
+	// OverlapQueueOne makes the tick wait for the earlier tasks. Further ticks are skipped meanwhile.
+	OverlapQueueOne Overlap = "queue_one"
+	// OverlapTerminate cancels the earlier tasks and fires immediately.
+	OverlapTerminate Overlap = "terminate"
 	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the
 	// latest waiting tick fires.
 	OverlapCancel Overlap = "cancel"
@@ -129,18 +162,23 @@ const (
 // ScheduleTick is the outcome of a tick.
 type ScheduleTick struct {
 	NominalAt time.Time `json:"nominal_at,omitzero"`
+
 	// Outcome is fired, skipped, missed or queued; Origin is tick, trigger or backfill.
 	Outcome string `json:"outcome"`
 	Origin  string `json:"origin"`
+
 	// TaskID is the task that was enqueued, or that blocked the tick.
 	TaskID string `json:"task_id,omitempty"`
 	// WorkflowID or BatchID is set instead of TaskID for a workflow or batch.
-	WorkflowID string        `json:"workflow_id,omitempty"`
-	BatchID    string        `json:"batch_id,omitempty"`
-	Late       time.Duration `json:"-"` // the delay after the tick was due; JSON has late_seconds
+	WorkflowID string `json:"workflow_id,omitempty"`
+	BatchID    string `json:"batch_id,omitempty"`
+
+	Late time.Duration `json:"-"` // the delay after the tick was due; JSON has late_seconds
+
 	// Reason is the machine-readable cause of a skipped tick, and Message is its human-readable form.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
+
 	// MissedTicks is the number of consecutive missed ticks, up to LastNominalAt. A value above 1,000
 	// is a lower bound.
 	MissedTicks   int       `json:"missed_ticks,omitempty"`
@@ -171,53 +209,82 @@ func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warning
 // {{nominal_unix}}, {{nominal_date}} and {{schedule}} in their JSON and the unique key. Use
 // TaskOptions to set the task's options. The server's warnings are in the result, and are logged to
 // [Config].Logger unless the put is a preview.
-func (s Schedules) Put(ctx context.Context, name, expression string, args Args, options ...ScheduleOption) (*ScheduleInfo, error) {
-	t, err := build(args, nil)
+func (s Schedules) Put(
+	ctx context.Context,
+	name, expression string,
+	args Args,
+	options ...ScheduleOption,
+) (*ScheduleInfo, error) {
+	task, err := build(args, nil)
 	if err != nil {
 		return nil, err
 	}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Task: t}, options)
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Task: task}, options)
 }
 
 // PutWorkflow is like Put, but each tick atomically enqueues a graph. Its tasks can depend only on
 // each other. A run counts as unfinished while any of its tasks is, and as failed if it has a dead
 // letter.
-func (s Schedules) PutWorkflow(ctx context.Context, name, expression string, g *Graph, options ...ScheduleOption) (*ScheduleInfo, error) {
-	tasks, err := g.build()
+func (s Schedules) PutWorkflow(
+	ctx context.Context,
+	name, expression string,
+	graph *Graph,
+	options ...ScheduleOption,
+) (*ScheduleInfo, error) {
+	tasks, err := graph.build()
 	if err != nil {
 		return nil, err
 	}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Workflow: &rowlockv1.ScheduledWorkflow{Name: g.name, Tasks: tasks}}, options)
+	workflow := &rowlockv1.ScheduledWorkflow{Name: graph.name, Tasks: tasks}
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Workflow: workflow}, options)
 }
 
 // PutBatch is like Put, but each tick atomically creates, fills and closes a batch. The batch has
 // no IdleTimeout.
-func (s Schedules) PutBatch(ctx context.Context, name, expression string, b NewBatch, tasks []NewTask, options ...ScheduleOption) (*ScheduleInfo, error) {
-	batch := &rowlockv1.ScheduledBatch{Name: b.Name}
-	for i, t := range tasks {
-		task, err := build(t.Args, t.Options)
+func (s Schedules) PutBatch(
+	ctx context.Context,
+	name, expression string,
+	batch NewBatch,
+	tasks []NewTask,
+	options ...ScheduleOption,
+) (*ScheduleInfo, error) {
+	scheduled := &rowlockv1.ScheduledBatch{Name: batch.Name}
+	for i, newTask := range tasks {
+		task, err := build(newTask.Args, newTask.Options)
 		if err != nil {
 			return nil, fmt.Errorf("task %d: %w", i, err)
 		}
-		batch.Tasks = append(batch.Tasks, task)
+		scheduled.Tasks = append(scheduled.Tasks, task)
 	}
-	if err := b.callbacks(&batch.OnSuccess, &batch.OnDeath, &batch.OnComplete); err != nil {
+
+	err := batch.callbacks(&scheduled.OnSuccess, &scheduled.OnDeath, &scheduled.OnComplete)
+	if err != nil {
 		return nil, err
 	}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Batch: batch}, options)
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Batch: scheduled}, options)
 }
 
-func (s Schedules) put(ctx context.Context, name, expression string, req *rowlockv1.PutScheduleRequest, options []ScheduleOption) (*ScheduleInfo, error) {
+// put completes and sends a request that already has its task, workflow or batch. It returns
+// errEnded if the servers skip the schedule.
+func (s Schedules) put(
+	ctx context.Context,
+	name, expression string,
+	req *rowlockv1.PutScheduleRequest,
+	options []ScheduleOption,
+) (*ScheduleInfo, error) {
 	req.Name = name
 	req.Spec = &rowlockv1.ScheduleSpec{Expression: expression}
 	req.Misfire = &rowlockv1.Misfire{}
 	req.RequestId = requestID(ctx)
-	for _, o := range options {
-		if err := o(req); err != nil {
+	for _, option := range options {
+		if err := option(req); err != nil {
 			return nil, err
 		}
 	}
+
+	// The dialect is applied after all options, because they can add lines to the expression.
 	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
+
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
 		return nil, withOptionNames(err)
@@ -225,6 +292,7 @@ func (s Schedules) put(ctx context.Context, name, expression string, req *rowloc
 	if resp.GetSkipped() {
 		return nil, errEnded
 	}
+
 	info := convert[ScheduleInfo](resp.GetSchedule())
 	info.Warnings = resp.GetWarnings()
 	if !req.GetDryRun() {
@@ -248,11 +316,20 @@ func (s Schedules) Get(ctx context.Context, name string) (*ScheduleInfo, error) 
 
 // Page returns up to limit schedules (1 to 1,000; default 100) whose names start with prefix,
 // ordered by name, and the next cursor, which is empty on the last page.
-func (s Schedules) Page(ctx context.Context, prefix, cursor string, limit int) ([]*ScheduleInfo, string, error) {
-	return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)})
+func (s Schedules) Page(
+	ctx context.Context,
+	prefix, cursor string,
+	limit int,
+) ([]*ScheduleInfo, string, error) {
+	req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)}
+	return s.page(ctx, req)
 }
 
-func (s Schedules) page(ctx context.Context, req *rowlockv1.ListSchedulesRequest) ([]*ScheduleInfo, string, error) {
+// page returns the schedules that a request selects, and the next cursor.
+func (s Schedules) page(
+	ctx context.Context,
+	req *rowlockv1.ListSchedulesRequest,
+) ([]*ScheduleInfo, string, error) {
 	resp, err := s.service.ListSchedules(ctx, req)
 	return onePage[ScheduleInfo](resp.GetSchedules(), resp.GetNextCursor(), err)
 }
@@ -260,7 +337,9 @@ func (s Schedules) page(ctx context.Context, req *rowlockv1.ListSchedulesRequest
 // List iterates over the schedules whose names start with prefix, ordered by name. It stops after
 // the first error.
 func (s Schedules) List(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
-	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) { return s.Page(ctx, prefix, cursor, 0) })
+	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
+		return s.Page(ctx, prefix, cursor, 0 /* limit */)
+	})
 }
 
 // Pause pauses a schedule. Ticks during the pause are ignored: they neither fire later nor count as
@@ -272,7 +351,8 @@ func (s Schedules) Pause(ctx context.Context, name string) error {
 // PauseWithReason is like Pause, and records a reason of up to 256 bytes in the audit log and in
 // the schedule's Health.
 func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) error {
-	resp, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)})
+	req := &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)}
+	resp, err := s.service.PauseSchedule(ctx, req)
 	if warning := resp.GetWarning(); warning != "" {
 		s.warn(ctx, name, warning)
 	}
@@ -282,14 +362,19 @@ func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) err
 // Paused is like List, but yields only the paused schedules.
 func (s Schedules) Paused(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
-		page, next, err := s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true})
-		return slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused }), next, err // older servers ignore the filter
+		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true}
+		page, next, err := s.page(ctx, req)
+
+		// Older servers ignore the filter.
+		page = slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused })
+		return page, next, err
 	})
 }
 
 // Resume resumes a schedule from its next tick.
 func (s Schedules) Resume(ctx context.Context, name string) error {
-	_, err := s.service.ResumeSchedule(ctx, &rowlockv1.ResumeScheduleRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.ResumeScheduleRequest{Name: name, RequestId: requestID(ctx)}
+	_, err := s.service.ResumeSchedule(ctx, req)
 	return err
 }
 
@@ -297,7 +382,8 @@ func (s Schedules) Resume(ctx context.Context, name string) error {
 // batch. The overlap policy applies, so the call may be refused while an earlier task is
 // unfinished. An empty ID without an error means that the tick is waiting for earlier tasks.
 func (s Schedules) Trigger(ctx context.Context, name string) (id string, err error) {
-	resp, err := s.service.TriggerSchedule(ctx, &rowlockv1.TriggerScheduleRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.TriggerScheduleRequest{Name: name, RequestId: requestID(ctx)}
+	resp, err := s.service.TriggerSchedule(ctx, req)
 	return cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId()), err
 }
 
@@ -326,43 +412,58 @@ type Backfilled struct {
 // Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the
 // overlap policy. It returns one result per tick, oldest first, and a PartialError if any task was
 // refused.
-func (s Schedules) Backfill(ctx context.Context, name string, b Backfill) ([]Backfilled, error) {
-	to := b.To
+func (s Schedules) Backfill(ctx context.Context, name string, backfill Backfill) ([]Backfilled, error) {
+	to := backfill.To
 	if to.IsZero() {
 		to = time.Now()
 	}
+
 	resp, err := s.service.BackfillSchedule(ctx, &rowlockv1.BackfillScheduleRequest{
-		Name: name, From: timestamppb.New(b.From), To: timestamppb.New(to), MaxTicks: bounded(b.MaxTicks), DryRun: b.DryRun, RequestId: requestID(ctx),
+		Name:      name,
+		From:      timestamppb.New(backfill.From),
+		To:        timestamppb.New(to),
+		MaxTicks:  bounded(backfill.MaxTicks),
+		DryRun:    backfill.DryRun,
+		RequestId: requestID(ctx),
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	partial := PartialError{Total: len(resp.GetResults())}
-	out := make([]Backfilled, 0, len(resp.GetResults()))
-	for _, r := range resp.GetResults() {
-		x := *convert[Backfilled](r)
-		if x.Err != nil {
-			partial.add(x.Err)
+	ticks := make([]Backfilled, 0, len(resp.GetResults()))
+	for _, result := range resp.GetResults() {
+		tick := *convert[Backfilled](result)
+		if tick.Err != nil {
+			partial.add(tick.Err)
 		}
-		out = append(out, x)
+		ticks = append(ticks, tick)
 	}
-	return out, partial.orNil()
+	return ticks, partial.orNil()
 }
 
 // HistoryPage returns up to limit ticks of a schedule (1 to 1,000; default 100), newest first, and
 // the next cursor, which is empty on the last page.
-func (s Schedules) HistoryPage(ctx context.Context, name, cursor string, limit int) ([]*ScheduleTick, string, error) {
-	resp, err := s.service.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{Name: name, Cursor: cursor, Limit: bounded(limit)})
+func (s Schedules) HistoryPage(
+	ctx context.Context,
+	name, cursor string,
+	limit int,
+) ([]*ScheduleTick, string, error) {
+	req := &rowlockv1.ListScheduleHistoryRequest{Name: name, Cursor: cursor, Limit: bounded(limit)}
+	resp, err := s.service.ListScheduleHistory(ctx, req)
 	return onePage[ScheduleTick](resp.GetTicks(), resp.GetNextCursor(), err)
 }
 
 // History iterates over a schedule's ticks, newest first. It stops after the first error.
 func (s Schedules) History(ctx context.Context, name string) iter.Seq2[*ScheduleTick, error] {
-	return pages("", func(cursor string) ([]*ScheduleTick, string, error) { return s.HistoryPage(ctx, name, cursor, 0) })
+	return pages("", func(cursor string) ([]*ScheduleTick, string, error) {
+		return s.HistoryPage(ctx, name, cursor, 0 /* limit */)
+	})
 }
 
 // Delete deletes a schedule and its history, but not its tasks.
 func (s Schedules) Delete(ctx context.Context, name string) error {
-	_, err := s.service.DeleteSchedule(ctx, &rowlockv1.DeleteScheduleRequest{Name: name, RequestId: requestID(ctx)})
+	req := &rowlockv1.DeleteScheduleRequest{Name: name, RequestId: requestID(ctx)}
+	_, err := s.service.DeleteSchedule(ctx, req)
 	return err
 }
