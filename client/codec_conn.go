@@ -15,11 +15,18 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file applies the Codec (codec.go) to the messages of the API. encodeRequest and
+// decodeResponse list the messages that carry a program's data; all others pass through unchanged.
+// The fields of journals, signals and streams are handled in codec_conn_journal.go.
+//
+// A codec works on bytes, so a field that is given as a JSON value is serialized first.
+
 // codecConn is a connection that encodes the payloads and results in unary requests. It covers the
 // whole API, including calls through the generated stubs.
 type codecConn struct {
 	grpc.ClientConnInterface
 	codec Codec
+
 	// decodes enables decoding of responses. Data that cannot be decoded is left unchanged. Client's
 	// own methods use Client.task instead, which also reports the error.
 	decodes bool
@@ -28,14 +35,20 @@ type codecConn struct {
 // withCodec returns the pool wrapped in the configured codec. Calls are compared before the codec,
 // whose output may be random.
 func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
-	if empty, ok := p.config.Codec.(*keyring.Keyring); ok && empty.IsEmpty() {
+	if keys, ok := p.config.Codec.(*keyring.Keyring); ok && keys.IsEmpty() {
 		return namedConn{p, p}
 	}
-	return namedConn{&codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}, p}
+	encoding := &codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}
+	return namedConn{encoding, p}
 }
 
 // Invoke makes a unary call. It implements grpc.ClientConnInterface.
-func (c *codecConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+func (c *codecConn) Invoke(
+	ctx context.Context,
+	method string,
+	args, reply any,
+	opts ...grpc.CallOption,
+) error {
 	args, err := c.encodeRequest(ctx, args)
 	if err != nil {
 		return err
@@ -51,77 +64,95 @@ func (c *codecConn) Invoke(ctx context.Context, method string, args, reply any, 
 
 // encodeRequest returns an encoded copy of a request. It does not modify the original.
 func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
-	switch r := args.(type) {
+	switch req := args.(type) {
 	case *rowlockv1.EnqueueRequest:
-		r = proto.CloneOf(r)
-		return r, c.newTasks(ctx, r.GetTasks()...)
+		req = proto.CloneOf(req)
+		return req, c.newTasks(ctx, req.GetTasks()...)
 	case *rowlockv1.EnqueueGraphRequest:
-		r = proto.CloneOf(r)
-		return r, c.newTasks(ctx, r.GetTasks()...)
+		req = proto.CloneOf(req)
+		return req, c.newTasks(ctx, req.GetTasks()...)
 	case *rowlockv1.CreateBatchRequest:
-		r = proto.CloneOf(r)
-		return r, c.newTasks(ctx, r.GetOnSuccess(), r.GetOnDeath(), r.GetOnComplete())
+		req = proto.CloneOf(req)
+		return req, c.newTasks(ctx, req.GetOnSuccess(), req.GetOnDeath(), req.GetOnComplete())
 	case *rowlockv1.PutScheduleRequest:
-		r = proto.CloneOf(r)
-		return r, errors.Join(c.schedule(ctx, r.GetName(), scheduleTasks(r)), c.schedule(ctx, r.GetName(), scheduleTasks(r.GetSchedule())))
+		req = proto.CloneOf(req)
+		return req, errors.Join(
+			c.schedule(ctx, req.GetName(), scheduleTasks(req)),
+			c.schedule(ctx, req.GetName(), scheduleTasks(req.GetSchedule())),
+		)
 	case *rowlockv1.CorrectTasksRequest:
-		r = proto.CloneOf(r)
-		return r, c.corrections(ctx, r.GetCorrections())
+		req = proto.CloneOf(req)
+		return req, c.corrections(ctx, req.GetCorrections())
 	case *rowlockv1.EditTasksRequest:
-		r = proto.CloneOf(r)
-		return r, c.corrections(ctx, r.GetCorrections())
+		req = proto.CloneOf(req)
+		return req, c.corrections(ctx, req.GetCorrections())
 	case *rowlockv1.ImportTasksRequest:
-		r = proto.CloneOf(r)
-		return r, c.imports(ctx, r.GetTasks())
+		req = proto.CloneOf(req)
+		return req, c.imports(ctx, req.GetTasks())
 	case *rowlockv1.WriteOutputRequest:
-		r = proto.CloneOf(r)
-		for _, chunk := range r.GetChunks() {
-			var err error
-			if chunk.Data, err = encodeData(ctx, c.codec, OutputSubject(chunk.GetTaskId()), chunk.GetData()); err != nil {
-				return nil, err
-			}
+		req = proto.CloneOf(req)
+		if err := c.outputChunks(ctx, req); err != nil {
+			return nil, err
 		}
-		return r, nil
+		return req, nil
 	case *rowlockv1.WriteStreamRequest:
-		r = proto.CloneOf(r)
-		return r, c.streamWrites(ctx, r.GetWrites())
+		req = proto.CloneOf(req)
+		return req, c.streamWrites(ctx, req.GetWrites())
 	case *rowlockv1.SignalTaskRequest:
-		r = proto.CloneOf(r)
-		return r, c.signal(ctx, r)
+		req = proto.CloneOf(req)
+		return req, c.signal(ctx, req)
 	case *rowlockv1.CompleteStepRequest:
-		r = proto.CloneOf(r)
-		return r, c.stepResult(ctx, r)
+		req = proto.CloneOf(req)
+		return req, c.stepResult(ctx, req)
 	case *rowlockv1.WriteJournalRequest:
 		if isAsStored(ctx) {
 			break
 		}
-		r = proto.CloneOf(r)
-		return r, c.journalWrites(ctx, r.GetWrites())
+		req = proto.CloneOf(req)
+		return req, c.journalWrites(ctx, req.GetWrites())
 	case *rowlockv1.ExchangeRequest:
-		r = proto.CloneOf(r)
-		return r, c.outcomes(ctx, r.GetOutcomes())
+		req = proto.CloneOf(req)
+		return req, c.outcomes(ctx, req.GetOutcomes())
 	case *rowlockv1.CompleteRequest:
-		r = proto.CloneOf(r)
-		var err error
-		if r.Result, err = plainBytes("result", r.GetResult(), r.GetResultJson()); err != nil {
-			return r, err
-		}
-		r.ResultJson = nil
-		r.Result, err = encodeData(ctx, c.codec, ResultSubject(r.GetTaskId()), r.GetResult())
-		return r, err
+		req = proto.CloneOf(req)
+		return req, c.result(ctx, req)
 	}
 	return args, nil
 }
 
-func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
-	for _, t := range tasks {
-		if t == nil {
-			continue
-		}
-		if err := plainPayload(t); err != nil {
+// outputChunks encodes each chunk of task output in a request.
+func (c *codecConn) outputChunks(ctx context.Context, req *rowlockv1.WriteOutputRequest) (err error) {
+	for _, chunk := range req.GetChunks() {
+		subject := OutputSubject(chunk.GetTaskId())
+		chunk.Data, err = encodeData(ctx, c.codec, subject, chunk.GetData())
+		if err != nil {
 			return err
 		}
-		if err := encodePayload(ctx, c.codec, t); err != nil {
+	}
+	return nil
+}
+
+// result encodes the result in a request that completes a task.
+func (c *codecConn) result(ctx context.Context, req *rowlockv1.CompleteRequest) (err error) {
+	req.Result, err = plainBytes("result", req.GetResult(), req.GetResultJson())
+	if err != nil {
+		return err
+	}
+	req.ResultJson = nil
+	req.Result, err = encodeData(ctx, c.codec, ResultSubject(req.GetTaskId()), req.GetResult())
+	return err
+}
+
+// newTasks encodes the payloads of new tasks. It skips nil tasks.
+func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
+	for _, task := range tasks {
+		if task == nil {
+			continue
+		}
+		if err := plainPayload(task); err != nil {
+			return err
+		}
+		if err := encodePayload(ctx, c.codec, task); err != nil {
 			return err
 		}
 	}
@@ -129,12 +160,12 @@ func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) e
 }
 
 // outcomes encodes the results of completed tasks.
-func (c *codecConn) outcomes(ctx context.Context, list []*rowlockv1.Outcome) error {
-	for _, o := range list {
-		result, err := plainBytes("completed", o.GetCompleted(), o.GetCompletedJson())
+func (c *codecConn) outcomes(ctx context.Context, outcomes []*rowlockv1.Outcome) error {
+	for _, outcome := range outcomes {
+		result, err := plainBytes("completed", outcome.GetCompleted(), outcome.GetCompletedJson())
 		if err == nil && len(result) > 0 {
-			result, err = encodeData(ctx, c.codec, ResultSubject(o.GetTaskId()), result)
-			o.Result = &rowlockv1.Outcome_Completed{Completed: result}
+			result, err = encodeData(ctx, c.codec, ResultSubject(outcome.GetTaskId()), result)
+			outcome.Result = &rowlockv1.Outcome_Completed{Completed: result}
 		}
 		if err != nil {
 			return err
@@ -144,104 +175,144 @@ func (c *codecConn) outcomes(ctx context.Context, list []*rowlockv1.Outcome) err
 }
 
 // plainPayload converts a task's PayloadJson to Payload.
-func plainPayload(t *rowlockv1.NewTask) (err error) {
-	t.Payload, err = plainBytes("payload", t.GetPayload(), t.GetPayloadJson())
-	t.PayloadJson = nil
+func plainPayload(task *rowlockv1.NewTask) (err error) {
+	task.Payload, err = plainBytes("payload", task.GetPayload(), task.GetPayloadJson())
+	task.PayloadJson = nil
 	return err
 }
 
 // plainBytes serializes a JSON value as the servers would. Like them, it rejects a request that
 // sets both the bytes and the value.
-func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
-	if v == nil {
+func plainBytes(field string, data []byte, value *structpb.Value) ([]byte, error) {
+	if value == nil {
 		return data, nil
 	}
 	if len(data) > 0 {
 		return nil, refuse("%s and %s_json are mutually exclusive", field, field)
 	}
+
 	var text bytes.Buffer
-	enc := json.NewEncoder(&text)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v.AsInterface()); err != nil {
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value.AsInterface()); err != nil {
 		return nil, refuse("%s_json is not valid JSON: %v", field, err)
 	}
 	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
 }
 
 // placeholders are the strings that the servers expand when a schedule enqueues its task.
-var placeholders = [...]string{"{{nominal_time}}", "{{nominal_unix}}", "{{nominal_date}}", "{{schedule}}"}
+var placeholders = [...]string{
+	"{{nominal_time}}",
+	"{{nominal_unix}}",
+	"{{nominal_date}}",
+	"{{schedule}}",
+}
 
 // scheduleTasks returns all task templates of a schedule in a fixed order, including batch
 // callbacks and the tasks of a workflow or batch. Elements may be nil.
-func scheduleTasks(s interface {
+func scheduleTasks(schedule interface {
 	GetTask() *rowlockv1.NewTask
 	GetWorkflow() *rowlockv1.ScheduledWorkflow
 	GetBatch() *rowlockv1.ScheduledBatch
 }) (tasks []*rowlockv1.NewTask) {
-	b := s.GetBatch()
-	tasks = append(tasks, s.GetTask(), b.GetOnSuccess(), b.GetOnDeath(), b.GetOnComplete())
-	return append(append(tasks, s.GetWorkflow().GetTasks()...), b.GetTasks()...)
+	batch := schedule.GetBatch()
+	tasks = append(tasks, schedule.GetTask())
+	tasks = append(tasks, batch.GetOnSuccess(), batch.GetOnDeath(), batch.GetOnComplete())
+	tasks = append(tasks, schedule.GetWorkflow().GetTasks()...)
+	return append(tasks, batch.GetTasks()...)
 }
 
 // schedule encodes the payloads of a schedule's tasks. If the stored schedule has the same payload,
 // its encoding is reused. Otherwise a random nonce would make an identical put look like a change.
 func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
 	plain := make([][]byte, len(tasks)) // the original payloads, for the tasks that are encoded here
-	some := false
-	for i, t := range tasks {
-		if t == nil {
+	encodedAny := false
+	for i, task := range tasks {
+		if task == nil {
 			continue
 		}
-		if err := plainPayload(t); err != nil {
+		if err := plainPayload(task); err != nil {
 			return err
 		}
-		if len(t.GetPayload()) == 0 || keyring.KeyID(t.GetPayload()) != "" { // already encrypted, as in 'rowlock schedule export'
+
+		// A payload can be encrypted already, as in the output of 'rowlock schedule export'.
+		payload := task.GetPayload()
+		if len(payload) == 0 || keyring.KeyID(payload) != "" {
 			continue
 		}
-		payload := t.GetPayload()
-		if err := encodePayload(ctx, c.codec, t); err != nil {
+
+		if err := encodePayload(ctx, c.codec, task); err != nil {
 			return err
 		}
-		if p := c.hiddenPlaceholder(ctx, t, payload); p != "" {
-			return refuse("the servers cannot expand %s in an encoded payload: remove it. "+
-				"Workers receive the schedule name and tick time in ROWLOCK_SCHEDULE and ROWLOCK_NOMINAL_TIME, "+
-				"or Schedule and NominalAt in Go", p)
+		if hidden := c.hiddenPlaceholder(ctx, task, payload); hidden != "" {
+			return refuse(
+				"the servers cannot expand %s in an encoded payload: remove it. Workers receive the schedule name and tick time in ROWLOCK_SCHEDULE and ROWLOCK_NOMINAL_TIME, or Schedule and NominalAt in Go",
+				hidden)
 		}
-		plain[i], some = payload, true
+		plain[i] = payload
+		encodedAny = true
 	}
-	if !some {
-		return nil
-	}
-	var there rowlockv1.GetScheduleResponse
-	err := c.ClientConnInterface.Invoke(ctx, rowlockv1.ScheduleService_GetSchedule_FullMethodName, &rowlockv1.GetScheduleRequest{Name: name}, &there)
-	if err != nil { // the schedule is new, or the put will report the error
-		return nil //nolint:nilerr // the lookup is optional
-	}
-	old := scheduleTasks(there.GetSchedule())
-	for i, t := range tasks[:min(len(tasks), len(old))] {
-		if plain[i] == nil || old[i].GetKind() != t.GetKind() || keyring.KeyID(old[i].GetPayload()) != keyring.KeyID(t.GetPayload()) {
-			continue
-		}
-		same, err := decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), old[i].GetPayload())
-		if err == nil && bytes.Equal(same, plain[i]) && c.hiddenPlaceholder(ctx, old[i], plain[i]) == "" {
-			t.Payload = old[i].GetPayload()
-		}
+
+	if encodedAny {
+		c.reuseStoredPayloads(ctx, name, tasks, plain)
 	}
 	return nil
+}
+
+// reuseStoredPayloads gives each task the encoded payload that the stored schedule has in the same
+// position, if that has the same kind and encryption key, and decodes to plain[i]. It skips the
+// tasks whose plain[i] is nil.
+func (c *codecConn) reuseStoredPayloads(
+	ctx context.Context,
+	name string,
+	tasks []*rowlockv1.NewTask,
+	plain [][]byte,
+) {
+	const method = rowlockv1.ScheduleService_GetSchedule_FullMethodName
+	req := &rowlockv1.GetScheduleRequest{Name: name}
+	var resp rowlockv1.GetScheduleResponse
+	if err := c.ClientConnInterface.Invoke(ctx, method, req, &resp); err != nil {
+		return // the schedule is new, or the put will report the error
+	}
+
+	storedTasks := scheduleTasks(resp.GetSchedule())
+	for i, task := range tasks[:min(len(tasks), len(storedTasks))] {
+		stored := storedTasks[i]
+		if plain[i] == nil || stored.GetKind() != task.GetKind() {
+			continue
+		}
+		if keyring.KeyID(stored.GetPayload()) != keyring.KeyID(task.GetPayload()) {
+			continue
+		}
+
+		decoded, err := decodeData(ctx, c.codec, PayloadSubject(task.GetKind()), stored.GetPayload())
+		unchanged := err == nil && bytes.Equal(decoded, plain[i])
+		if unchanged && c.hiddenPlaceholder(ctx, stored, plain[i]) == "" {
+			task.Payload = stored.GetPayload()
+		}
+	}
 }
 
 // hiddenPlaceholder returns a placeholder of plain that the servers cannot expand in the encoded
 // task, or "". It tries the expansion, because a placeholder may stay visible in data that must not
 // change, such as signed data.
-func (c *codecConn) hiddenPlaceholder(ctx context.Context, encoded *rowlockv1.NewTask, plain []byte) string {
-	for _, p := range placeholders {
-		if !bytes.Contains(plain, []byte(p)) {
+func (c *codecConn) hiddenPlaceholder(
+	ctx context.Context,
+	encoded *rowlockv1.NewTask,
+	plain []byte,
+) string {
+	for _, placeholder := range placeholders {
+		if !bytes.Contains(plain, []byte(placeholder)) {
 			continue
 		}
-		expand := func(data []byte) []byte { return bytes.ReplaceAll(data, []byte(p), []byte("0")) }
-		got, err := c.codec.Decode(ctx, PayloadSubject(encoded.GetKind()), expand(encoded.GetPayload()))
+
+		expand := func(data []byte) []byte {
+			return bytes.ReplaceAll(data, []byte(placeholder), []byte("0"))
+		}
+		subject := PayloadSubject(encoded.GetKind())
+		got, err := c.codec.Decode(ctx, subject, expand(encoded.GetPayload()))
 		if err != nil || !bytes.Equal(got, expand(plain)) {
-			return p
+			return placeholder
 		}
 	}
 	return ""
@@ -249,23 +320,29 @@ func (c *codecConn) hiddenPlaceholder(ctx context.Context, encoded *rowlockv1.Ne
 
 // corrections encodes the new payloads of existing tasks. It looks up each task, because the codec
 // subject contains its kind.
-func (c *codecConn) corrections(ctx context.Context, list []*rowlockv1.Correction) error {
-	for _, x := range list {
-		plain, err := plainBytes("payload", x.GetPayload(), x.GetPayloadJson())
+func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Correction) error {
+	for _, correction := range corrections {
+		plain, err := plainBytes("payload", correction.GetPayload(), correction.GetPayloadJson())
 		if err != nil {
 			return err
 		}
-		x.Payload, x.PayloadJson = plain, nil
-		if len(x.GetPayload()) == 0 {
+		correction.Payload = plain
+		correction.PayloadJson = nil
+		if len(plain) == 0 {
 			continue
 		}
-		var there rowlockv1.GetTaskResponse
-		ask := &rowlockv1.GetTaskRequest{Id: x.GetId(), OmitPayload: true}
-		if err := c.ClientConnInterface.Invoke(ctx, rowlockv1.TaskService_GetTask_FullMethodName, ask, &there); err != nil && !errors.Is(err, ErrNotFound) {
-			return fmt.Errorf("looking up the kind of task %s: %w", x.GetId(), err)
+
+		// A task that does not exist is no error here, because the servers refuse its correction.
+		const method = rowlockv1.TaskService_GetTask_FullMethodName
+		req := &rowlockv1.GetTaskRequest{Id: correction.GetId(), OmitPayload: true}
+		var resp rowlockv1.GetTaskResponse
+		err = c.ClientConnInterface.Invoke(ctx, method, req, &resp)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return fmt.Errorf("looking up the kind of task %s: %w", correction.GetId(), err)
 		}
-		// If the task does not exist, the servers refuse the correction.
-		if x.Payload, err = encodeData(ctx, c.codec, subjectOf(there.GetTask()), x.GetPayload()); err != nil {
+
+		correction.Payload, err = encodeData(ctx, c.codec, subjectOf(resp.GetTask()), plain)
+		if err != nil {
 			return err
 		}
 	}
@@ -279,110 +356,124 @@ func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error 
 		subject string
 		data    *[]byte
 	}
-	for _, t := range tasks {
+
+	for _, task := range tasks {
 		var fields []field
-		for _, e := range t.GetJournal().GetEntries() {
-			if usesCodec(e) {
-				fields = append(fields, field{EntrySubject(e), &e.Value}, field{EntrySubject(e), &e.ErrorDetail})
+		for _, entry := range task.GetJournal().GetEntries() {
+			if usesCodec(entry) {
+				fields = append(fields, field{EntrySubject(entry), &entry.Value})
+				fields = append(fields, field{EntrySubject(entry), &entry.ErrorDetail})
 			}
 		}
-		fields = append(fields, field{subjectOf(t), &t.Payload}, field{ResultSubject(t.GetId()), &t.Result})
-		for _, x := range fields {
-			if len(*x.data) == 0 {
+		fields = append(fields, field{subjectOf(task), &task.Payload})
+		fields = append(fields, field{ResultSubject(task.GetId()), &task.Result})
+
+		for _, f := range fields {
+			if len(*f.data) == 0 {
 				continue
 			}
-			encoded, err := isEncoded(ctx, c.codec, x.subject, *x.data)
+			encoded, err := isEncoded(ctx, c.codec, f.subject, *f.data)
 			if err == nil && !encoded {
-				*x.data, err = encodeData(ctx, c.codec, x.subject, *x.data)
+				*f.data, err = encodeData(ctx, c.codec, f.subject, *f.data)
 			}
 			if err != nil {
-				return fmt.Errorf("task %s: %w", t.GetId(), err)
+				return fmt.Errorf("task %s: %w", task.GetId(), err)
 			}
 		}
 	}
 	return nil
 }
 
-// decodeResponse decodes the payloads, results and journal values in a response, in place.
+// decodeResponse decodes the payloads, results and journal values in a response, in place. It and
+// the functions below ignore errors, because decodeData then returns the data unchanged.
 func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
-	switch r := reply.(type) {
+	switch resp := reply.(type) {
 	case *rowlockv1.GetTaskResponse:
-		c.tasks(ctx, r.GetTask())
+		c.tasks(ctx, resp.GetTask())
 	case *rowlockv1.ListTasksResponse:
-		c.tasks(ctx, r.GetTasks()...)
+		c.tasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.SearchTasksResponse:
-		c.tasks(ctx, r.GetTasks()...)
+		c.tasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.ExplainTaskResponse:
-		c.tasks(ctx, r.GetTask())
+		c.tasks(ctx, resp.GetTask())
 	case *rowlockv1.WaitTaskResponse:
-		c.tasks(ctx, r.GetTask())
-		c.entries(ctx, r.GetCheckpoint())
+		c.tasks(ctx, resp.GetTask())
+		c.entries(ctx, resp.GetCheckpoint())
 	case *rowlockv1.GetWorkerResponse:
-		c.tasks(ctx, r.GetTasks()...)
+		c.tasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.GetWorkflowResponse:
-		c.tasks(ctx, r.GetTasks()...)
+		c.tasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.CountOperationResponse:
-		c.tasks(ctx, r.GetExamples()...)
+		c.tasks(ctx, resp.GetExamples()...)
 	case *rowlockv1.GetOutputResponse:
-		for _, chunk := range r.GetChunks() {
-			chunk.Data, _ = decodeData(ctx, c.codec, OutputSubject(chunk.GetTaskId()), chunk.GetData())
+		for _, chunk := range resp.GetChunks() {
+			subject := OutputSubject(chunk.GetTaskId())
+			chunk.Data, _ = decodeData(ctx, c.codec, subject, chunk.GetData())
 		}
 	case *rowlockv1.ReadStreamResponse:
-		for _, e := range r.GetEvents() {
-			e.Data, _ = decodeData(ctx, c.codec, OutputSubject(r.GetTaskId()), e.GetData())
-			c.entries(ctx, e.GetEntry())
+		for _, event := range resp.GetEvents() {
+			subject := OutputSubject(resp.GetTaskId())
+			event.Data, _ = decodeData(ctx, c.codec, subject, event.GetData())
+			c.entries(ctx, event.GetEntry())
 		}
 	case *rowlockv1.ListStepsResponse:
-		c.entries(ctx, r.GetJournal().GetEntries()...)
+		c.entries(ctx, resp.GetJournal().GetEntries()...)
 	case *rowlockv1.ReadJournalResponse:
-		c.entries(ctx, r.GetJournal().GetEntries()...)
+		c.entries(ctx, resp.GetJournal().GetEntries()...)
 	case *rowlockv1.RetryFromStepResponse:
-		c.entries(ctx, r.GetRemoved()...)
+		c.entries(ctx, resp.GetRemoved()...)
 	case *rowlockv1.WriteJournalResponse:
-		for _, result := range r.GetResults() {
+		for _, result := range resp.GetResults() {
 			c.entries(ctx, result.GetEntry())
 			c.entries(ctx, result.GetCandidates()...)
 		}
 	case *rowlockv1.LeaseResponse:
-		c.leased(ctx, r.GetTasks())
+		c.leased(ctx, resp.GetTasks())
 	case *rowlockv1.ExchangeResponse:
-		c.leased(ctx, r.GetTasks())
+		c.leased(ctx, resp.GetTasks())
 	case *rowlockv1.PutScheduleResponse:
-		c.templates(ctx, r.GetSchedule())
+		c.templates(ctx, resp.GetSchedule())
 	case *rowlockv1.GetScheduleResponse:
-		c.templates(ctx, r.GetSchedule())
+		c.templates(ctx, resp.GetSchedule())
 	case *rowlockv1.ListSchedulesResponse:
-		c.templates(ctx, r.GetSchedules()...)
+		c.templates(ctx, resp.GetSchedules()...)
 	}
 }
 
+// tasks decodes the payloads, results and journals of tasks. It skips nil tasks.
 func (c *codecConn) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
-	for _, t := range tasks {
-		if t != nil {
-			t.Payload, _ = decodeData(ctx, c.codec, subjectOf(t), t.GetPayload())
-			t.Result, _ = decodeData(ctx, c.codec, ResultSubject(t.GetId()), t.GetResult())
-			c.entries(ctx, t.GetJournal().GetEntries()...)
+	for _, task := range tasks {
+		if task != nil {
+			task.Payload, _ = decodeData(ctx, c.codec, subjectOf(task), task.GetPayload())
+			task.Result, _ = decodeData(ctx, c.codec, ResultSubject(task.GetId()), task.GetResult())
+			c.entries(ctx, task.GetJournal().GetEntries()...)
 		}
 	}
 }
 
+// leased decodes the payloads and journals of leased tasks, and the results of their parents.
 func (c *codecConn) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
-	for _, t := range tasks {
-		t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
-		c.entries(ctx, t.GetJournal().GetEntries()...)
-		for _, p := range t.GetRelated().GetParents() {
-			p.Result, _ = decodeData(ctx, c.codec, ResultSubject(p.GetTaskId()), p.GetResult())
+	for _, task := range tasks {
+		subject := PayloadSubject(task.GetKind())
+		task.Payload, _ = decodeData(ctx, c.codec, subject, task.GetPayload())
+		c.entries(ctx, task.GetJournal().GetEntries()...)
+
+		for _, parent := range task.GetRelated().GetParents() {
+			subject := ResultSubject(parent.GetTaskId())
+			parent.Result, _ = decodeData(ctx, c.codec, subject, parent.GetResult())
 		}
 	}
 }
 
+// templates decodes the payloads of the tasks that schedules enqueue.
 func (c *codecConn) templates(ctx context.Context, schedules ...*rowlockv1.Schedule) {
-	for _, s := range schedules {
-		for _, t := range scheduleTasks(s) {
-			if t == nil {
+	for _, schedule := range schedules {
+		for _, task := range scheduleTasks(schedule) {
+			if task == nil {
 				continue
 			}
-			t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
+			subject := PayloadSubject(task.GetKind())
+			task.Payload, _ = decodeData(ctx, c.codec, subject, task.GetPayload())
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 // DefaultAddr is the default API address of a server.
 const DefaultAddr = "127.0.0.1:7300"
 
+// Defaults and limits of Config.
 const (
 	defaultPort     = "7300"
 	defaultRetryFor = 30 * time.Second
@@ -36,36 +37,47 @@ type Config struct {
 	// example.com:443/rowlock. HTTPS_PROXY and NO_PROXY apply, except to loopback addresses. The
 	// socket of an embedded server is unix:PATH, and needs no credentials.
 	Addrs []string
+
 	// Name is the producer name shown to operators. The default is the host name.
 	Name string
+
 	// OneShot suits programs that make a few requests and exit. Each request carries its own ID, so
 	// the servers do not have to keep a producer session.
 	OneShot bool
+
 	// RetryFor limits how long a call retries while servers are unavailable or overloaded, across all
 	// its requests. The default is 30 s, and a negative value disables retries. The call's context
 	// also applies.
 	RetryFor time.Duration
+
 	// AttemptTimeout is how long to wait for one server to respond to an Enqueue before trying the
 	// next. The default is 10 s.
 	AttemptTimeout time.Duration
+
 	// InFlight is the maximum number of concurrent Enqueue requests, 1 to 16. The default is 4.
 	InFlight int
 
 	// TransportCredentials configure TLS. If nil, connections are not encrypted.
 	TransportCredentials credentials.TransportCredentials
+
 	// CallCredentials, such as Token, are sent with every request. They are optional.
 	CallCredentials credentials.PerRPCCredentials
+
 	// Dial opens the connections to the members, for example through a tunnel or a network in memory.
 	// If it is set, HTTPS_PROXY does not apply. The default is TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+
 	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary
 	// request, which interceptors see. Otherwise frequent small requests use a dedicated connection,
 	// which is faster.
 	DialOptions []grpc.DialOption
+
 	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent unchanged.
 	Codec Codec
+
 	// Middleware wraps every enqueue. The first element is the outermost.
 	Middleware []Middleware
+
 	// Logger receives messages about lost connections, and warnings about schedules. If nil, only
 	// those warnings and a failure to make the first connection are logged, to slog.Default().
 	Logger *slog.Logger
@@ -76,15 +88,18 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Addrs) == 0 {
 		c.Addrs = []string{DefaultAddr}
 	}
+
+	// The addresses are completed in a new slice, because c.Addrs belongs to the caller.
 	addrs := make([]string, 0, len(c.Addrs))
-	for _, a := range c.Addrs {
-		full, err := completeAddr(a)
+	for _, addr := range c.Addrs {
+		full, err := completeAddr(addr)
 		if err != nil {
 			return c, err
 		}
 		addrs = append(addrs, full)
 	}
 	c.Addrs = addrs
+
 	if c.Name == "" {
 		host, _ := os.Hostname() // on failure, the name stays empty
 		c.Name = strings.ToValidUTF8(host, "?")
@@ -92,6 +107,7 @@ func (c Config) withDefaults() (Config, error) {
 	if !utf8.ValidString(c.Name) {
 		return c, fmt.Errorf("client: the name %q isn't valid UTF-8", c.Name)
 	}
+
 	if c.RetryFor == 0 {
 		c.RetryFor = defaultRetryFor
 	}
@@ -101,12 +117,14 @@ func (c Config) withDefaults() (Config, error) {
 	if c.AttemptTimeout < 0 {
 		return c, fmt.Errorf("client: AttemptTimeout is %v, want more than 0", c.AttemptTimeout)
 	}
+
 	if c.InFlight == 0 {
 		c.InFlight = defaultInFlight
 	}
 	if c.InFlight < 0 || c.InFlight > maxInFlight {
 		return c, fmt.Errorf("client: InFlight is %d, want 1 to %d", c.InFlight, maxInFlight)
 	}
+
 	if c.Codec == nil {
 		c.Codec = &keyring.Keyring{}
 	}
@@ -124,10 +142,12 @@ func completeAddr(addr string) (string, error) {
 	if unixsocket.Is(addr) {
 		return addr, nil
 	}
+
 	if target, prefix := splitPrefix(addr); target != addr {
 		full, err := completeAddr(target)
 		return full + prefix, err
 	}
+
 	host, port, err := net.SplitHostPort(addr)
 	if err == nil {
 		if port == "" {
@@ -135,6 +155,9 @@ func completeAddr(addr string) (string, error) {
 		}
 		return net.JoinHostPort(host, port), nil
 	}
+
+	// The address has no port, or is malformed. A host can contain a colon only if it is an IPv6
+	// address.
 	host = strings.Trim(addr, "[]")
 	if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 		return "", fmt.Errorf("client: address %q: %w", addr, err)
@@ -164,6 +187,7 @@ func (t *TokenCredentials) GetRequestMetadata(context.Context, ...string) (map[s
 	return map[string]string{"authorization": header}, nil
 }
 
+// header returns the value of the authorization header, with the current token.
 func (t *TokenCredentials) header() (string, error) {
 	token, err := t.token()
 	return "Bearer " + token, err

@@ -27,26 +27,36 @@ var accepted = map[protoreflect.Name]string{
 	"GetTaskRequest":      "id queue unique_key stale omit_payload",
 	"CancelTasksRequest":  "ids queue unique_key request_id grace_seconds",
 	"EnqueueGraphRequest": "name tasks request_id",
-	"CreateBatchRequest":  "name on_success on_death on_complete request_id idle_timeout_seconds added_by",
-	"GetBatchRequest":     "id stale",
-	"CloseBatchRequest":   "id request_id",
-	"SignalTaskRequest":   "task_id queue unique_key name payload request_id message_id start",
-	"ListStepsRequest":    "task_id stale omit_values",
-	"NewTask": `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds unique_key
-		unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
-		on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost`,
+	"CreateBatchRequest": `name on_success on_death on_complete request_id idle_timeout_seconds
+		added_by`,
+	"GetBatchRequest":   "id stale",
+	"CloseBatchRequest": "id request_id",
+	"SignalTaskRequest": "task_id queue unique_key name payload request_id message_id start",
+	"ListStepsRequest":  "task_id stale omit_values",
+
+	"NewTask": `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths
+		timeout_seconds ttl_seconds unique_key unique_mode unique_window_seconds
+		debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
+		on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure
+		give_up_after_seconds cost`,
 	"FailureHandler": "kind queue",
 	"Backoff":        "initial_seconds maximum_seconds multiplier delays_seconds",
 	"Dependency":     "task_id ref when",
 }
 
-// screen refuses the requests and fields that are not accepted or not valid.
-func screen(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	m, ok := req.(proto.Message)
-	if !ok || accepted[m.ProtoReflect().Descriptor().Name()] == "" {
+// screen is a server interceptor that refuses the requests and fields that are not accepted or not
+// valid.
+func screen(
+	ctx context.Context,
+	req any,
+	info *grpc.UnaryServerInfo,
+	handler grpc.UnaryHandler,
+) (any, error) {
+	msg, ok := req.(proto.Message)
+	if !ok || accepted[msg.ProtoReflect().Descriptor().Name()] == "" {
 		return nil, unimplemented(info.FullMethod)
 	}
-	if name := refusedField(m.ProtoReflect()); name != "" {
+	if name := refusedField(msg.ProtoReflect()); name != "" {
 		return nil, unimplemented(fmt.Sprintf("the field %s of %s", name, info.FullMethod))
 	}
 	if err := validate(req); err != nil {
@@ -55,34 +65,36 @@ func screen(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler gr
 	return handler(ctx, req)
 }
 
-// refusedField returns the name of a field that is set in m, or in a message inside it, and is not
-// accepted. It returns "" if there is none.
-func refusedField(m protoreflect.Message) (name protoreflect.Name) {
-	fields, listed := accepted[m.Descriptor().Name()]
+// refusedField returns the name of a field that is set in msg, or in a message inside it, and is
+// not accepted. It returns "" if there is none.
+func refusedField(msg protoreflect.Message) (refused protoreflect.Name) {
+	fields, listed := accepted[msg.Descriptor().Name()]
 	if !listed {
 		return ""
 	}
+
 	names := strings.Fields(fields)
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+	msg.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
-		case !slices.Contains(names, string(f.Name())):
-			name = f.Name()
-		case f.Message() == nil || f.IsMap():
-		case f.IsList():
-			for i := 0; i < v.List().Len() && name == ""; i++ {
-				name = refusedField(v.List().Get(i).Message())
+		case !slices.Contains(names, string(field.Name())):
+			refused = field.Name()
+		case field.Message() == nil || field.IsMap(): // it has no fields to check
+		case field.IsList():
+			for i := 0; i < value.List().Len() && refused == ""; i++ {
+				refused = refusedField(value.List().Get(i).Message())
 			}
 		default:
-			name = refusedField(v.Message())
+			refused = refusedField(value.Message())
 		}
-		return name == ""
+		return refused == ""
 	})
-	return name
+	return refused
 }
 
 func unimplemented(what string) error {
-	return status.Error(codes.Unimplemented, fmt.Sprintf("clienttest.Memory supports only enqueueing: to test %s, "+
-		"use a server from clienttest.Start", what))
+	return status.Error(codes.Unimplemented, fmt.Sprintf(
+		"clienttest.Memory supports only enqueueing: to test %s, use a server from clienttest.Start",
+		what))
 }
 
 // validate checks a request with the servers' code and their default limits.
@@ -92,16 +104,18 @@ func validate(req any) (err error) {
 			return err
 		}
 	}
-	limits, level := message.Limits{}.WithDefaults(), func() uint32 { return task.SupportedLevel }
-	switch r := req.(type) {
+
+	limits := message.Limits{}.WithDefaults()
+	level := func() uint32 { return task.SupportedLevel }
+	switch req := req.(type) {
 	case *rowlockv1.EnqueueRequest:
-		_, err = limits.NewTasks(r.GetTasks())
+		_, err = limits.NewTasks(req.GetTasks())
 	case *rowlockv1.EnqueueGraphRequest:
-		_, err = limits.NewWorkflow(r, level)
+		_, err = limits.NewWorkflow(req, level)
 	case *rowlockv1.CreateBatchRequest:
-		_, err = limits.NewBatch(r)
+		_, err = limits.NewBatch(req)
 	case *rowlockv1.SignalTaskRequest:
-		_, err = limits.Signal(r)
+		_, err = limits.Signal(req)
 	}
 	return err
 }
