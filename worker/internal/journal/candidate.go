@@ -10,6 +10,11 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A candidate is a step that the handler passes to First or All instead of running it directly. The
+// caller's goroutine runs drive, which launches each attempt when it is due, and suspends the scope
+// once all candidates wait for a retry. When a candidate loses its race, abandon stops it.
+// race_of_steps.go decides and records the winner.
+
 // maxPoll is the maximum interval between polls of a race's other handles while its steps run.
 const maxPoll = time.Second
 
@@ -26,43 +31,54 @@ type candidate struct {
 
 	// Journal.mu guards what follows.
 	stop   func()  // abandons the running attempt; nil if there is none
-	waits  []wait  // precede the next attempt
-	result *ending // of the last attempt
-	lost   bool
+	waits  []wait  // what must end before the next attempt
+	result *ending // how the last attempt ended; nil unless the step has a result
+	lost   bool    // another handle has won the step's race
 }
 
 // Candidate returns the handle of a step, without running it. call must call Step with the same
 // name and the rules of Run.
 func Candidate(ctx context.Context, name string, call Func) (Handle, error) {
-	s, err := enterLive(ctx, key{})
+	scope, err := enterLive(ctx, key{})
 	if err != nil {
 		return Handle{}, err
 	}
-	defer s.leave()
-	j, k := s.journal, key{pb.JournalEntry_step, name}
-	if j.lookup(k) != nil { // a replay reaches the entry even if it never asks for the result
-		if _, err := j.claim(k); err != nil {
+	defer scope.leave()
+
+	// A replay reaches a recorded entry even if the handler never asks for its result.
+	j := scope.journal
+	stepKey := key{pb.JournalEntry_step, name}
+	if j.lookup(stepKey) != nil {
+		if _, err := j.claim(stepKey); err != nil {
 			return Handle{}, err
 		}
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	c := &candidate{ctx: ctx, journal: j, slot: j.slotOf(k), call: call}
-	if backoff := c.backoff(); backoff != nil {
+	step := &candidate{ctx: ctx, journal: j, slot: j.slotOf(stepKey), call: call}
+	if backoff := step.backoff(); backoff != nil {
 		j.reach(backoff)
 	}
-	return Handle{c.slot, c}, nil
+	return Handle{step.slot, step}, nil
 }
 
 // AwaitEnd returns when the function of a candidate will not be called again, or ctx is done.
 func (h Handle) AwaitEnd(ctx context.Context) {
-	for c := h.step; c != nil && ctx.Err() == nil; {
-		c.journal.mu.Lock()
-		over, changes := c.lost || c.hasEnded(), c.journal.changes()
-		c.journal.mu.Unlock()
+	step := h.step
+	if step == nil {
+		return
+	}
+
+	for ctx.Err() == nil {
+		step.journal.mu.Lock()
+		over := step.lost || step.hasEnded()
+		changes := step.journal.changes()
+		step.journal.mu.Unlock()
 		if over {
 			return
 		}
+
 		select {
 		case <-changes:
 		case <-ctx.Done():
@@ -76,8 +92,8 @@ func (c *candidate) backoff() *slot { return c.journal.backoffOf(c.slot.name) }
 // hasEnded reports whether the journal has the step's value, final failure or interruption. The
 // caller holds mu.
 func (c *candidate) hasEnded() bool {
-	e := c.slot.entry()
-	return e != nil && !e.GetReopened() && c.backoff().entry() == nil
+	entry := c.slot.entry()
+	return entry != nil && !entry.GetReopened() && c.backoff().entry() == nil
 }
 
 // isDue reports whether the next attempt may start. The caller holds mu.
@@ -85,7 +101,13 @@ func (c *candidate) isDue() bool {
 	if c.stop != nil || c.result != nil {
 		return false
 	}
-	return c.waits == nil || c.backoff() != nil && slices.Contains(c.waits[0].slots, c.backoff()) && !pending(c.backoff().entry())
+	if c.waits == nil {
+		return true
+	}
+
+	// The last attempt is suspended. If it waits for the backoff, the next is due when that ends.
+	backoff := c.backoff()
+	return backoff != nil && slices.Contains(c.waits[0].slots, backoff) && !pending(backoff.entry())
 }
 
 // launch starts an attempt. The caller holds mu.
@@ -93,15 +115,27 @@ func (c *candidate) launch(parent *scope) {
 	abandoned := make(chan struct{})
 	c.stop = sync.OnceFunc(func() { close(abandoned) })
 	c.waits = nil
-	c.slot.used = false
+	c.slot.used = false // each attempt claims the name again
+
 	go func() {
-		branch, e := &scope{journal: c.journal, parent: parent, owner: CurrentGoroutine(), abandon: abandoned}, ending{}
+		branch := &scope{
+			journal: c.journal,
+			parent:  parent,
+			owner:   CurrentGoroutine(),
+			abandon: abandoned,
+		}
+
+		// The deferred call also runs after a panic or runtime.Goexit, which outcome repeats in the
+		// handler's goroutine.
+		var result ending
 		defer func() {
-			e.panicked = c.journal.notePanic(recover())
-			c.end(branch, e)
+			result.panicked = c.journal.notePanic(recover())
+			c.end(branch, result)
 		}()
-		e.value, e.err = c.call(WithPatience(context.WithValue(c.ctx, scopeKey{}, branch), nil))
-		e.returned = true
+
+		ctx := context.WithValue(c.ctx, scopeKey{}, branch)
+		result.value, result.err = c.call(WithPatience(ctx, nil))
+		result.returned = true
 	}()
 }
 
@@ -111,16 +145,19 @@ func (c *stepCall) abandonable(fn Func) Func {
 	if c.abandon == nil {
 		return fn
 	}
+
+	// The first select keeps fn from starting if the step has already lost.
 	return func(ctx context.Context) ([]byte, error) {
 		select {
 		case <-c.abandon:
 			return nil, errAbandoned
 		default:
 		}
+
 		select {
-		case e := <-c.journal.callAside(ctx, fn):
-			e.propagate()
-			return e.value, e.err
+		case result := <-c.journal.callAside(ctx, fn):
+			result.propagate()
+			return result.value, result.err
 		case <-c.abandon:
 			c.stop(ErrLoser)
 			return nil, errAbandoned
@@ -128,18 +165,24 @@ func (c *stepCall) abandonable(fn Func) Func {
 	}
 }
 
-func (c *candidate) end(branch *scope, e ending) {
+// end records how an attempt ended. The candidate has no result if the attempt has suspended its
+// branch or was abandoned.
+func (c *candidate) end(branch *scope, result ending) {
 	j := c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for w := range j.waits { // the backoff is not a wait of the handler unless drive suspends it
+
+	// The backoff is not a wait of the handler unless drive suspends the handler's scope.
+	for w := range j.waits {
 		if c.backoff() != nil && slices.Contains(w.slots, c.backoff()) {
 			delete(j.waits, w)
 		}
 	}
-	c.stop, c.waits = nil, branch.waits
-	if c.waits == nil && !wraps(e.err, errAbandoned) {
-		c.result = &e
+
+	c.stop = nil
+	c.waits = branch.waits
+	if c.waits == nil && !wraps(result.err, errAbandoned) {
+		c.result = &result
 	}
 	j.notify()
 }
@@ -147,9 +190,16 @@ func (c *candidate) end(branch *scope, e ending) {
 // drive runs the attempts of candidates until done, which is called with mu held, returns true. It
 // suspends the scope if all of them wait for a retry. race, which may be nil, is the servers' race
 // of the other handles, and deadline is the first of their deadlines.
-func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadline time.Time, done func() bool) error {
+func (s *scope) drive(
+	ctx context.Context,
+	steps []*candidate,
+	race *slot,
+	deadline time.Time,
+	done func() bool,
+) error {
 	j := s.journal
-	for polled := time.Now(); ; {
+	polled := time.Now()
+	for {
 		j.mu.Lock()
 		if err := s.refusal(); err != nil || done() {
 			j.mu.Unlock()
@@ -158,10 +208,17 @@ func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadl
 		waits, running := s.launchDue(steps)
 		changes := j.changes()
 		j.mu.Unlock()
+
 		if pending(race.entry()) {
-			waits = append(waits, wait{numbers: []uint32{race.entry().GetNumber()}, slots: []*slot{race}, due: deadline})
+			waits = append(waits, wait{
+				numbers: []uint32{race.entry().GetNumber()},
+				slots:   []*slot{race},
+				due:     deadline,
+			})
 		}
 		next := firstOf(waits)
+
+		// With no attempt running, only the end of a wait can make progress.
 		if !running {
 			if err := j.settle(nil, key{}); err != nil {
 				return err
@@ -171,14 +228,18 @@ func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadl
 			}
 			continue
 		}
+
+		// While attempts run, the waits are refreshed when the first is due, and at least every
+		// maxPoll. Two refreshes are at least refreshPause apart.
 		if latest := polled.Add(maxPoll); next.due.IsZero() || next.due.After(latest) {
 			next.due = latest
 		}
+		delay := max(time.Until(next.due), refreshPause-time.Since(polled))
 		select {
 		case <-changes:
 		case <-ctx.Done():
 			return j.interrupted(interruption(ctx))
-		case <-time.After(max(time.Until(next.due), refreshPause-time.Since(polled))):
+		case <-time.After(delay):
 			j.refresh(&next)
 			polled = time.Now()
 		}
@@ -188,12 +249,13 @@ func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadl
 // launchDue starts the attempts that are due, and returns what the other candidates wait for. The
 // caller holds mu.
 func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
-	for _, c := range steps {
-		if c.isDue() {
-			c.launch(s)
+	for _, step := range steps {
+		if step.isDue() {
+			step.launch(s)
 		}
-		running = running || c.stop != nil
-		for _, w := range c.waits {
+		running = running || step.stop != nil
+
+		for _, w := range step.waits {
 			if len(w.slots) > 0 {
 				w.due = deadlineOf(w.slots[0])
 			}
@@ -209,7 +271,8 @@ func firstOf(waits []wait) wait {
 	first.first = true
 	for _, w := range waits {
 		first.slots = append(first.slots, w.slots...)
-		if first.due.IsZero() || !w.due.IsZero() && w.due.Before(first.due) {
+		earlier := !w.due.IsZero() && w.due.Before(first.due)
+		if first.due.IsZero() || earlier {
 			first.due = w.due
 		}
 	}
@@ -221,12 +284,16 @@ func firstOf(waits []wait) wait {
 func (j *Journal) abandon(steps []*candidate) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	for _, c := range steps {
 		if c.stop != nil {
 			c.stop()
 		}
 	}
-	for slices.ContainsFunc(steps, func(c *candidate) bool { return c.stop != nil }) {
+
+	// Each attempt clears stop in end, which needs mu.
+	isRunning := func(c *candidate) bool { return c.stop != nil }
+	for slices.ContainsFunc(steps, isRunning) {
 		changes := j.changes()
 		j.mu.Unlock()
 		<-changes
@@ -238,11 +305,12 @@ func (j *Journal) abandon(steps []*candidate) {
 func (j *Journal) split(handles []Handle) (steps []*candidate, others []Handle) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for _, h := range handles {
-		if h.step == nil {
-			others = append(others, h)
-		} else if !h.step.lost {
-			steps = append(steps, h.step)
+
+	for _, handle := range handles {
+		if handle.step == nil {
+			others = append(others, handle)
+		} else if !handle.step.lost {
+			steps = append(steps, handle.step)
 		}
 	}
 	return steps, others
@@ -253,7 +321,7 @@ func (s *scope) complete(ctx context.Context, steps []*candidate) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	return s.drive(ctx, steps, nil, time.Time{}, func() bool {
+	return s.drive(ctx, steps, nil /* race */, time.Time{} /* deadline */, func() bool {
 		return !slices.ContainsFunc(steps, func(c *candidate) bool { return c.result == nil })
 	})
 }
@@ -261,9 +329,11 @@ func (s *scope) complete(ctx context.Context, steps []*candidate) error {
 // outcome returns the result of a candidate that is complete or has lost.
 func (c *candidate) outcome() ([]byte, error) {
 	c.journal.mu.Lock()
-	lost, result := c.lost, c.result
+	lost := c.lost
+	result := c.result
 	c.slot.given = !lost
 	c.journal.mu.Unlock()
+
 	if lost {
 		return nil, permanentf("%s: %w", c.slot.key, ErrLoser)
 	}

@@ -12,46 +12,59 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A checkpoint is an entry that each save overwrites. A save can also forget the entries with
+// a name prefix, so that a loop can use their names again. That starts a new iteration of the
+// prefix, which gives those steps new idempotency keys.
+//
+// A replay repeats the saves of earlier attempts. checkpoint_replay.go decides which of them are
+// held in memory instead of being written.
+
 // Checkpoint is an entry that can be overwritten.
 type Checkpoint struct {
 	journal *Journal
 	key     key
-	saving  sync.Mutex     // orders the revisions, and guards what follows
-	value   []byte         // the last written value, decoded
-	replay  *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
+
+	saving sync.Mutex     // orders the revisions, and guards what follows
+	value  []byte         // the last written value, decoded
+	replay *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
 
 	latest     []byte // the value of the latest save, even if it is held
-	saveNumber uint64 // of that save; it counts the saves that differed from the one before
+	saveNumber uint64 // the number of that save; it counts the saves that differed from the one before
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
-func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []byte, saved bool, err error) {
-	s, err := enterLive(ctx, key{})
+func OpenCheckpoint(
+	ctx context.Context,
+	name string,
+) (checkpoint *Checkpoint, value []byte, saved bool, err error) {
+	scope, err := enterLive(ctx, key{})
 	if err != nil {
 		return nil, nil, false, err
 	}
-	defer s.leave()
-	j := s.journal
-	c = &Checkpoint{journal: j, key: key{pb.JournalEntry_checkpoint, name}}
-	slot, err := j.claim(c.key)
+	defer scope.leave()
+
+	j := scope.journal
+	checkpoint = &Checkpoint{journal: j, key: key{pb.JournalEntry_checkpoint, name}}
+	slot, err := j.claim(checkpoint.key)
 	if slot.entry() == nil {
-		return c, nil, false, err
+		return checkpoint, nil, false, err
 	}
-	c.replay = &replayedSaves{slot: slot, next: j.entryAfter(slot.entry().GetNumber())}
-	c.value, err = j.value(slot.entry())
-	return c, c.value, true, err
+
+	checkpoint.replay = &replayedSaves{slot: slot, next: j.entryAfter(slot.entry().GetNumber())}
+	checkpoint.value, err = j.value(slot.entry())
+	return checkpoint, checkpoint.value, true, err
 }
 
 // Save overwrites the checkpoint, and removes the entries whose names start with one of the
 // prefixes. It also writes after ctx is done, so that a handler can save its progress at a
 // shutdown, but then returns the context's error.
 func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) error {
-	s, err := enter(ctx, key{})
+	scope, err := enter(ctx, key{})
 	if err != nil {
 		return err
 	}
-	j := s.journal
-	defer s.leave()
+	defer scope.leave()
+
 	c.saving.Lock()
 	first := c.saveNumber == 0
 	if first || !bytes.Equal(value, c.latest) {
@@ -59,25 +72,31 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	}
 	c.latest = value
 	number := c.saveNumber
-	held := len(prefixes) == 0 && c.hold(first, ctx.Err() != nil)
+
+	// A save that forgets entries is never held. Once a save is written, the replay is over.
+	stopping := ctx.Err() != nil
+	held := len(prefixes) == 0 && c.hold(first, stopping)
 	if !held {
 		c.replay = nil
 	}
 	c.saving.Unlock()
+
 	if !held {
 		err = c.writeNew(value, number, prefixes)
 	}
 	if err != nil || ctx.Err() == nil {
 		return err
 	}
-	return j.interrupted(interruption(ctx))
+	return scope.journal.interrupted(interruption(ctx))
 }
 
 // writeNew writes a value that does not repeat an earlier save.
 func (c *Checkpoint) writeNew(value []byte, number uint64, prefixes []string) error {
-	if err := c.journal.beforeRecord(true); err != nil {
+	// c.saving must not be locked yet, because beforeRecord locks it to write a held save.
+	if err := c.journal.beforeRecord(true /* isNew */); err != nil {
 		return err
 	}
+
 	c.saving.Lock()
 	defer c.saving.Unlock()
 	return c.write(value, number, prefixes)
@@ -86,30 +105,34 @@ func (c *Checkpoint) writeNew(value []byte, number uint64, prefixes []string) er
 // write writes a value with its save number. The caller holds saving.
 func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error {
 	j := c.journal
-	w, err := j.valueWrite(c.key, value)
+	write, err := j.valueWrite(c.key, value)
 	if err != nil {
 		return err
 	}
-	w.SaveNumber = number
-	recorded, old := j.lookup(c.key).entry(), j.prepareForget(w, prefixes)
+	write.SaveNumber = number
+	recorded := j.lookup(c.key).entry()
+	forgotten := j.prepareForget(write, prefixes)
+
 	// An unchanged value keeps its revision, so that the servers do not count it as progress. They
 	// cannot compare encrypted values.
 	changed := recorded == nil || !bytes.Equal(value, c.value)
-	w.Revision = recorded.GetRevision()
+	write.Revision = recorded.GetRevision()
 	if changed {
-		w.Revision++
+		write.Revision++
 	}
-	result, err := j.write(w, old...)
+
+	result, err := j.write(write, forgotten...)
 	if err != nil {
 		return err
 	}
-	if n := result.GetIteration(); n > 0 {
+	if iteration := result.GetIteration(); iteration > 0 {
 		j.mu.Lock()
-		j.iterations[w.GetForgetPrefix()] = n
+		j.iterations[write.GetForgetPrefix()] = iteration
 		j.mu.Unlock()
 	}
+
 	c.value = value
-	if changed && len(old) > 0 {
+	if changed && len(forgotten) > 0 {
 		j.restarted.Store(true)
 	}
 	return nil
@@ -121,39 +144,47 @@ func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
 // prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from
 // that to the write. It keeps signals that this attempt has not waited for.
-func (j *Journal) prepareForget(w *pb.JournalWrite, prefixes []string) (old []*slot) {
+func (j *Journal) prepareForget(write *pb.JournalWrite, prefixes []string) (forgotten []*slot) {
 	if len(prefixes) == 0 {
 		return nil
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for k, s := range j.slots {
-		signal := k.kind == pb.JournalEntry_signal
-		if s.entry() == nil || k == (key{w.GetKind(), w.GetName()}) || signal && !s.used ||
-			!slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(k.name, prefix) }) {
+
+	own := key{write.GetKind(), write.GetName()}
+	for slotKey, slot := range j.slots {
+		isSignal := slotKey.kind == pb.JournalEntry_signal
+		if slot.entry() == nil || slotKey == own || isSignal && !slot.used {
 			continue
 		}
-		old = append(old, s)
-		if signal && !s.given && j.level6() { // its message returns to the mailbox
-			w.Cancel = append(w.Cancel, s.entry().GetNumber())
+		matches := func(prefix string) bool { return strings.HasPrefix(slotKey.name, prefix) }
+		if !slices.ContainsFunc(prefixes, matches) {
+			continue
+		}
+		forgotten = append(forgotten, slot)
+
+		// Cancelling a signal that the handler has not received returns its message to the mailbox.
+		if isSignal && !slot.given && j.level6() {
+			write.Cancel = append(write.Cancel, slot.entry().GetNumber())
 		}
 	}
-	if j.level6() && len(old) > 0 {
-		w.ForgetPrefix = commonPrefix(prefixes)
+
+	if j.level6() && len(forgotten) > 0 {
+		write.ForgetPrefix = commonPrefix(prefixes)
 	}
-	return old
+	return forgotten
 }
 
-// commonPrefix returns the prefix that starts a new iteration for all of several, because a write
-// has only one.
+// commonPrefix returns the longest prefix that all of prefixes share. A write can start a new
+// iteration of only one prefix, so that one must cover them all.
 func commonPrefix(prefixes []string) string {
 	common := prefixes[0]
-	for _, p := range prefixes {
-		for !strings.HasPrefix(p, common) {
+	for _, prefix := range prefixes {
+		for !strings.HasPrefix(prefix, common) {
 			common = common[:len(common)-1]
 		}
 	}
-	return strings.ToValidUTF8(common, "")
+	return strings.ToValidUTF8(common, "") // the prefixes may differ within a character
 }
 
 // IdempotencyKey returns the key of a step, which is the same in all attempts and differs between
@@ -162,9 +193,11 @@ func (j *Journal) IdempotencyKey(name string) string {
 	j.loading.Do(j.load)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if s := j.slots[key{pb.JournalEntry_step, name}]; s != nil {
-		name = cmp.Or(s.keyName, name)
+
+	if slot := j.slots[key{pb.JournalEntry_step, name}]; slot != nil {
+		name = cmp.Or(slot.keyName, name)
 	}
+
 	iteration := j.iterationOf(name)
 	prefix := cmp.Or(j.attempt.Task.GetKeyPrefix(), j.attempt.Task.GetId())
 	if iteration == 0 {

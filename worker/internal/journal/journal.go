@@ -16,6 +16,16 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the state of an attempt, and the start and end of an operation.
+//
+// Each call of a step, wait or checkpoint is an operation in a scope, which it finds in its
+// context. The handler has the root scope, and each concurrent branch has one below it. An
+// operation starts with enter or enterLive and ends with leave. None can start once its scope or an
+// ancestor is suspended, or the attempt has ended.
+//
+// Steps are in step.go, waits in suspension.go, the slots that hold entries in slot.go, and the
+// requests to the servers in access.go.
+
 // Limits of the servers.
 const (
 	MaxValueBytes  = 1 << 20
@@ -47,6 +57,7 @@ type Warner interface {
 	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total
 	// recorded steps. It gets the first names.
 	WarnOfMissedSteps(names []string, total int)
+
 	// WarnOfCaughtSnooze is called when an attempt suspends although a step has returned a snooze, so
 	// that a replay runs the step again.
 	WarnOfCaughtSnooze(step string)
@@ -59,23 +70,32 @@ type Attempt struct {
 	Cache *Cache // may be nil
 	Codec client.Codec
 	Log   FailureLog // may be nil
+
 	// Streams, which may be nil, receives the text that steps stream.
 	Streams Streams
+
 	// Warner, which may be nil, is told of a mistake in the handler.
 	Warner Warner
+
 	// Postponer is needed only below feature level 6.
 	Postponer Postponer
+
 	// TraceContext points to the trace context for children, which middleware may change.
 	TraceContext *string
+
 	// Cancel cancels the attempt's context.
 	Cancel context.CancelCauseFunc
+
 	// Goroutine is the goroutine that calls the handler.
 	Goroutine Goroutine
+
 	// Patience, if not 0, limits the time for which an operation waits for other branches that are
 	// not in an operation.
 	Patience time.Duration
+
 	// StepAsRun gives every Step the rules of Run.
 	StepAsRun bool
+
 	// Host is nil unless a worker runs the attempt.
 	Host *Host
 }
@@ -85,6 +105,7 @@ type Journal struct {
 	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The
 	// end of the session does not cancel it.
 	OutlivesSession atomic.Bool
+
 	// Delegated is set by a handler that lets another program use the journal. The attempt cannot see
 	// which steps that program reaches.
 	Delegated atomic.Bool
@@ -95,12 +116,17 @@ type Journal struct {
 	root     scope
 	loading  sync.Once
 
-	restarted, progressed, startedStep atomic.Bool
+	restarted   atomic.Bool // see Restarted
+	progressed  atomic.Bool // the attempt has recorded a result or a child; see IsLastAttempt
+	startedStep atomic.Bool // see StartedStep
+
 	// attemptsLeft is from the results of writes, or 0 before the first. It is written under mu.
 	attemptsLeft atomic.Uint32
+
 	// settling is held while failures are written or confirmed, so that no operation starts before
 	// they are durable.
 	settling longlock.Mutex
+
 	// patching is held while a patch is decided, so that concurrent calls get one answer.
 	patching longlock.Mutex
 
@@ -122,17 +148,20 @@ type Journal struct {
 	open       []*failure         // the delivered failures that do not stand yet
 	standing   []*failure
 
-	streamed        uint32        // the number of runs of steps that have opened a stream
-	recorded        bool          // the attempt has recorded work
-	pause           time.Duration // the servers ask for a snooze instead of another step
-	continuesUntil  time.Time     // see noteDelay
-	cancelRequested bool          // a graceful cancellation waits to be delivered
+	streamed       uint32        // the number of runs of steps that have opened a stream
+	recorded       bool          // the attempt has recorded work
+	pause          time.Duration // the servers ask for a snooze instead of another step
+	continuesUntil time.Time     // see noteDelay
+
+	cancelRequested bool // a graceful cancellation waits to be delivered
 	cancelDelivered bool
 	warned          bool // see warnOfOlderReceive
 	shields         int  // calls of Shield in progress
 	shieldSuspended bool // a Shield has returned only because its scope is suspended
+
 	// The handler has received a failure of Step, or a failed child or timeout, and may be compensating.
-	sawStepFailure, sawOtherFailure bool
+	sawStepFailure  bool
+	sawOtherFailure bool
 
 	active     int           // operations in progress
 	changed    chan struct{} // see changes
@@ -166,6 +195,7 @@ type scope struct {
 	polled time.Time // see pollSignals
 }
 
+// scopeKey is the context key of the current scope.
 type scopeKey struct{}
 
 // Start prepares a zero Journal, and returns the context for the handler.
@@ -175,6 +205,7 @@ func (j *Journal) Start(ctx context.Context, attempt Attempt) context.Context {
 	j.root.journal = j
 	j.root.owner = attempt.Goroutine
 	j.pause = duration(attempt.Task.GetPauseSeconds())
+
 	if attempt.Task.GetCancelRequested() {
 		j.RequestCancellation()
 	}
@@ -198,8 +229,10 @@ func (j *Journal) Task() *pb.LeasedTask { return j.attempt.Task }
 // StepAsRun reports whether every Step has the rules of Run. j may be nil.
 func (j *Journal) StepAsRun() bool { return j != nil && j.attempt.StepAsRun }
 
+// timeout returns the task's timeout for one attempt, or 0 if it has none.
 func (j *Journal) timeout() time.Duration { return duration(j.attempt.Task.GetTimeoutSeconds()) }
 
+// duration converts the API's seconds.
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
 // level6 reports whether the servers know provisional failures, races and mailboxes.
@@ -209,55 +242,59 @@ func (j *Journal) level6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
 func (j *Journal) level7() bool { return j.attempt.Task.GetFeatureLevel() >= 7 }
 
 // patience limits a wait for other branches, so that it does not make the attempt time out.
-func (j *Journal) patience(d time.Duration) time.Duration {
+func (j *Journal) patience(limit time.Duration) time.Duration {
 	if j.attempt.Patience > 0 {
-		d = min(d, j.attempt.Patience)
+		limit = min(limit, j.attempt.Patience)
 	}
 	if !j.deadline.IsZero() {
-		d = min(d, time.Until(j.deadline)/3)
+		limit = min(limit, time.Until(j.deadline)/3)
 	}
-	return d
+	return limit
 }
 
 // startOperation starts an operation, which the caller must end with leave. unsettled reports
 // whether there are open failures.
 func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
-	s, ok := ctx.Value(scopeKey{}).(*scope)
+	current, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
 		return nil, false, errNoTask
 	}
-	j := s.journal
-	if s.step != "" {
-		return nil, false, j.fail(permanentf("steps cannot be nested: move this call out of the function of step %q", s.step))
+	j := current.journal
+	if current.step != "" {
+		return nil, false, j.fail(permanentf(
+			"steps cannot be nested: move this call out of the function of step %q", current.step))
 	}
+
 	j.loading.Do(j.load)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := s.refusal(); err != nil {
+	if err := current.refusal(); err != nil {
 		return nil, false, err
 	}
+
 	j.active++
-	s.active++
-	s.started++
-	return s, len(j.open) > 0, nil
+	current.active++
+	current.started++
+	return current, len(j.open) > 0, nil
 }
 
 // enter is startOperation for an operation that may depend on earlier failures. It records them,
 // except for that of the step that is being called again.
 func enter(ctx context.Context, retried key) (*scope, error) {
-	s, unsettled, err := startOperation(ctx)
+	current, unsettled, err := startOperation(ctx)
 	if !unsettled {
-		return s, err
+		return current, err
 	}
+
 	var owner *scope
-	if patienceOf(ctx) != nil || s.isOwner(ctx) {
-		owner = s
+	if patienceOf(ctx) != nil || current.isOwner(ctx) {
+		owner = current
 	}
-	if err := s.journal.settle(owner, retried); err != nil {
-		s.leave()
+	if err := current.journal.settle(owner, retried); err != nil {
+		current.leave()
 		return nil, err
 	}
-	return s, nil
+	return current, nil
 }
 
 // enterLive is enter for operations that must not start after the attempt was cancelled. If only
@@ -279,6 +316,7 @@ func (j *Journal) interrupted(err error) error {
 	if j == nil || j.ctx.Err() == nil {
 		return err
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.broken == nil && !j.finished && len(j.root.waits) == 0 {
@@ -295,6 +333,7 @@ func (s *scope) refusal() error {
 	case j.finished:
 		return errFinished
 	}
+
 	for ; s != nil; s = s.parent {
 		if len(s.waits) > 0 {
 			return ErrSuspended
@@ -303,11 +342,14 @@ func (s *scope) refusal() error {
 	return nil
 }
 
+// leave ends an operation.
 func (s *scope) leave() {
 	j := s.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.active, s.active = j.active-1, s.active-1
+
+	j.active--
+	s.active--
 	j.turns.returned = true
 	j.notify()
 }

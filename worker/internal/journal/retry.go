@@ -16,11 +16,15 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
+// This file retries a step that has a Policy, and records its final failure.
+//
 // While a step waits for a retry, its entry is failed and has the number of the attempt, and there
 // is a sleep that is marked as a backoff, and whose name ends in protocol.RetrySuffix. Older
 // workers and servers know only the name. The write that records the value or the final failure
 // removes the sleep. All SDKs use this form.
-// attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
+
+// attemptPrefix starts the error below feature level 8, where an entry has no field for the number
+// of the attempt.
 const attemptPrefix = "attempt %d failed: "
 
 // levelAttempts is the feature level from which a write has the number of the attempt.
@@ -36,16 +40,21 @@ type FailureLog interface {
 // requested is the delay that the error asks for, or 0. Attempts are numbered from 1.
 type Policy func(attempt int, err error) (retry bool, backoff, requested time.Duration)
 
+// retryKey returns the key of the sleep that is a step's backoff.
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + protocol.RetrySuffix} }
 
 // backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a
 // backoff if its name says so. The caller holds mu.
 func (j *Journal) backoffOf(step string) *slot {
-	s := j.slots[retryKey(step)]
-	if e := s.entry(); e == nil || e.Backoff != nil && !e.GetBackoff() {
+	sleep := j.slots[retryKey(step)]
+	entry := sleep.entry()
+	if entry == nil {
 		return nil
 	}
-	return s
+	if entry.Backoff != nil && !entry.GetBackoff() {
+		return nil // the handler's own sleep has this name
+	}
+	return sleep
 }
 
 // backoff is backoffOf for a step that the handler has reached.
@@ -53,14 +62,15 @@ func (c *stepCall) backoff() *slot {
 	if c.Policy == nil {
 		return nil
 	}
+
 	j := c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	s := j.backoffOf(c.slot.name)
-	if s != nil {
-		j.reach(s)
+	sleep := j.backoffOf(c.slot.name)
+	if sleep != nil {
+		j.reach(sleep)
 	}
-	return s
+	return sleep
 }
 
 // errRetryDue means that a step's backoff has ended during the attempt.
@@ -87,77 +97,104 @@ func (c *stepCall) failedAttempts() int {
 	if c.backoff() == nil {
 		return 0
 	}
-	n := int(c.slot.entry().GetAttempt())
-	if n == 0 {
-		_, _ = fmt.Sscanf(c.slot.entry().GetError(), attemptPrefix, &n)
+
+	attempts := int(c.slot.entry().GetAttempt())
+	if attempts == 0 { // below levelAttempts, the number is in the error
+		_, _ = fmt.Sscanf(c.slot.entry().GetError(), attemptPrefix, &attempts)
 	}
-	return n
+	return attempts
 }
 
 // failAttempt records the error of a step that has a policy, and returns the error for the handler.
 // late means that the task's timeout is nearly used up.
 func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
-	j, k := c.journal, c.slot.key
+	j := c.journal
+	stepKey := c.slot.key
 	attempt := c.failedAttempts() + 1
 	retry, backoff, requested := c.Policy(attempt, cause)
 	if j.attempt.Log != nil {
-		j.attempt.Log.LogStepFailure(k.name, attempt, run.message, !retry)
+		j.attempt.Log.LogStepFailure(stepKey.name, attempt, run.message, !retry)
 	}
 	if !retry {
 		return c.giveUp(cause, run, late)
 	}
-	defer j.expectWait(retryKey(k.name))()
-	// The sleep comes first, because a failure without it is final.
-	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name, Backoff: new(true)}
-	sleep.Seconds = min(max(backoff, requested, time.Millisecond), maxDuration).Seconds()
-	if _, err := j.write(sleep, j.lookup(retryKey(k.name))); err != nil {
+
+	// The sleep is written first, because a failure without it is final.
+	sleepKey := retryKey(stepKey.name)
+	stopExpecting := j.expectWait(sleepKey)
+	defer stopExpecting()
+	sleep := &pb.JournalWrite{
+		Kind:    pb.JournalEntry_sleep,
+		Name:    sleepKey.name,
+		Backoff: new(true),
+		Seconds: min(max(backoff, requested, time.Millisecond), maxDuration).Seconds(),
+	}
+	if _, err := j.write(sleep, j.lookup(sleepKey)); err != nil {
 		return err
 	}
-	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: run.message, Seconds: run.took.Seconds(), Run: c.Run && j.level7()}
+
+	failure := &pb.JournalWrite{
+		Kind:    stepKey.kind,
+		Name:    stepKey.name,
+		Error:   run.message,
+		Seconds: run.took.Seconds(),
+		Run:     c.Run && j.level7(),
+	}
 	if j.attempt.Task.GetFeatureLevel() >= levelAttempts {
-		w.Attempt = uint32(attempt)
+		failure.Attempt = uint32(attempt)
 	} else {
-		w.Error = errorrecord.Message(fmt.Sprintf(attemptPrefix, attempt) + run.message)
+		failure.Error = errorrecord.Message(fmt.Sprintf(attemptPrefix, attempt) + run.message)
 	}
 	if requested > 0 && j.attempt.Task.GetFeatureLevel() >= protocol.LevelFailureStreaks {
-		w.DelayRequested = new(true)
+		failure.DelayRequested = new(true)
 	}
-	if _, err := j.write(w, c.slot); err != nil {
+	if _, err := j.write(failure, c.slot); err != nil {
 		return err
 	}
+
 	return cmp.Or(c.awaitRetry(c.backoff()), errRetryDue)
 }
 
-// giveUp records the final failure of a step.
+// giveUp records the final failure of a step, and returns the error for the handler. late is as for
+// failAttempt.
 func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	j := c.journal
 	reopen := pb.JournalWrite_by_operator
-	if run.detail.Cancelled { // the handler may fail for another reason, and its retry needs the step
+	// A handler that has cancelled the step may fail for another reason, and the task's retry then
+	// needs the step to run again.
+	if run.detail.Cancelled {
 		reopen = pb.JournalWrite_by_retry
 	}
 	if c.Run {
-		run.detail.Record, run.detail.Failure = errorrecord.Record{}, plainFailureOf(cause)
+		run.detail.Record = errorrecord.Record{}
+		run.detail.Failure = plainFailureOf(cause)
 	}
-	w, err := j.failureWrite(c.slot.key, run, reopen)
+
+	write, err := j.failureWrite(c.slot.key, run, reopen)
 	if err != nil {
 		return err
 	}
-	if _, err := j.write(w, c.slot, c.backoff()); err != nil {
+	if _, err := j.write(write, c.slot, c.backoff()); err != nil {
 		return err
 	}
-	if late { // the replay delivers the failure, with a whole timeout for the compensation
+
+	// Suspend, so that the replay delivers the failure with a whole timeout left for the compensation.
+	if late {
 		return c.suspend(c.ctx, yield)
 	}
-	e := c.slot.entry()
+
+	entry := c.slot.entry()
 	c.takeTurn(c.ctx, c.slot)
 	if !c.Run {
-		return c.deliver(&failure{err: finalFailure(e, cause)}, true)
+		return c.deliver(&failure{err: finalFailure(entry, cause)}, true /* final */)
 	}
-	d, err := j.detailOf(e) // as a replay does, so that both return the same
+
+	// The error is built from the recorded entry, as in a replay, so that both return the same.
+	detail, err := j.detailOf(entry)
 	if err != nil {
 		return err
 	}
-	return c.deliverRun(e, d)
+	return c.deliverRun(entry, detail)
 }
 
 // plainFailure is all that the handler learns about the final failure of Run, besides its message.
@@ -169,28 +206,37 @@ type plainFailure struct {
 }
 
 // The type and code of a step's timeout.
-const timeoutType, timeoutCode = "StepTimeout", "timeout"
+const (
+	timeoutType = "StepTimeout"
+	timeoutCode = "timeout"
+)
 
-func plainFailureOf(err error) (f *plainFailure) {
-	f = &plainFailure{}
-	defer func() { _ = recover() }() // the error's methods are the program's code
+// plainFailureOf describes an error. Its methods are the program's code, so if one of them panics,
+// the result has the fields that were set until then.
+func plainFailureOf(err error) (plain *plainFailure) {
+	plain = &plainFailure{}
+	defer func() { _ = recover() }()
 	if errors.Is(err, ErrStepTimeout) {
 		return &plainFailure{Type: timeoutType, Code: timeoutCode}
 	}
-	for e := err; e != nil && f.Type == ""; e = errors.Unwrap(e) {
-		if t := reflect.Indirect(reflect.ValueOf(e)).Type(); strings.IndexFunc(t.Name(), unicode.IsUpper) == 0 {
-			f.Type = t.String()
+
+	// The type is the first exported one in the error's chain.
+	for cause := err; cause != nil && plain.Type == ""; cause = errors.Unwrap(cause) {
+		causeType := reflect.Indirect(reflect.ValueOf(cause)).Type()
+		if strings.IndexFunc(causeType.Name(), unicode.IsUpper) == 0 {
+			plain.Type = causeType.String()
 		}
 	}
+
 	var coded interface{ ErrorCode() string }
 	if errors.As(err, &coded) {
-		f.Code = coded.ErrorCode()
+		plain.Code = coded.ErrorCode()
 	}
 	var detailed interface{ ErrorDetails() any }
 	if errors.As(err, &detailed) {
-		f.Details, _ = json.Marshal(detailed.ErrorDetails()) // nil unless they are JSON
+		plain.Details, _ = json.Marshal(detailed.ErrorDetails()) // nil unless they are JSON
 	}
-	return f
+	return plain
 }
 
 // shrink removes the details, or else the code.
@@ -202,17 +248,23 @@ func (f *plainFailure) shrink() {
 }
 
 // deliverRun returns the error for the recorded failure of Run.
-func (c *stepCall) deliverRun(e *pb.JournalEntry, d detail) error {
-	f := cmp.Or(d.Failure, &plainFailure{Type: d.Type})
-	failed := &StepFailedError{Name: e.GetName(), Message: e.GetError(), Type: f.Type, Code: f.Code}
-	if string(f.Details) != "null" {
-		failed.Details = string(f.Details)
+func (c *stepCall) deliverRun(entry *pb.JournalEntry, detail detail) error {
+	plain := cmp.Or(detail.Failure, &plainFailure{Type: detail.Type})
+	failed := &StepFailedError{
+		Name:    entry.GetName(),
+		Message: entry.GetError(),
+		Type:    plain.Type,
+		Code:    plain.Code,
 	}
+	if string(plain.Details) != "null" {
+		failed.Details = string(plain.Details)
+	}
+
 	var err error = &permanentError{failed}
-	if d.Cancelled {
+	if detail.Cancelled {
 		err = fmt.Errorf("%s: %w", c.slot.key, context.Canceled)
-	} else if f.Type == timeoutType {
+	} else if plain.Type == timeoutType {
 		failed.cause = ErrStepTimeout
 	}
-	return c.deliver(&failure{err: err, ofRun: true}, true)
+	return c.deliver(&failure{err: err, ofRun: true}, true /* final */)
 }

@@ -11,15 +11,25 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A step runs a function and records its value, so that a replay returns the value without running
+// the function again. Step returns a recorded value itself, and replayFailure a recorded failure.
+// Otherwise run makes an attempt: admit decides whether the function may start, and failed what its
+// error means for the handler.
+//
+// The retries of a step are in retry.go, and the rules for failures that the handler has seen in
+// failure.go.
+
 // Options configure a step.
 type Options struct {
-	Run     bool          // the handler sees only the final failure, as plain data; a function that can fail needs Policy
-	Policy  Policy        // nil for a step without its own attempts
-	Timeout time.Duration // for one run of the function; 0 is unlimited
-	KeyName *string       // replaces the step's name in its idempotency key
-	Invalid error         // what is wrong with the options; it matters only if the step has to run
+	// Run gives the step the rules of steps.Run: the handler sees only the final failure, as plain
+	// data. A function that can fail then needs a Policy.
+	Run bool
 
-	MaxAttempts int // the limit that Policy applies
+	Policy      Policy        // nil for a step without its own attempts
+	MaxAttempts int           // the limit that Policy applies
+	Timeout     time.Duration // for one run of the function; 0 is unlimited
+	KeyName     *string       // replaces the step's name in its idempotency key
+	Invalid     error         // what is wrong with the options; it matters only if the step has to run
 }
 
 // stepCall is one call of Step.
@@ -33,35 +43,40 @@ type stepCall struct {
 }
 
 // Step returns the recorded value of a step, or runs fn and records its value.
-func Step(ctx context.Context, name string, o Options, fn Func) ([]byte, error) {
-	k := key{pb.JournalEntry_step, name}
-	s, err := enterLive(ctx, k)
+func Step(ctx context.Context, name string, options Options, fn Func) ([]byte, error) {
+	stepKey := key{pb.JournalEntry_step, name}
+	scope, err := enterLive(ctx, stepKey)
 	if err != nil {
 		return nil, err
 	}
-	defer s.leave()
-	j := s.journal
-	slot, err := j.claim(k)
+	defer scope.leave()
+
+	j := scope.journal
+	slot, err := j.claim(stepKey)
 	if err != nil {
 		return nil, err
 	}
-	if o.KeyName != nil {
+	if options.KeyName != nil {
 		j.mu.Lock()
-		slot.keyName = *o.KeyName
+		slot.keyName = *options.KeyName
 		j.mu.Unlock()
 	}
-	if e := slot.entry(); e.GetState() == pb.JournalEntry_done {
-		s.takeTurn(ctx, slot)
-		return j.value(e)
+
+	if entry := slot.entry(); entry.GetState() == pb.JournalEntry_done {
+		scope.takeTurn(ctx, slot)
+		return j.value(entry)
 	}
-	c := &stepCall{scope: s, Options: o, ctx: ctx, slot: slot}
+
+	call := &stepCall{scope: scope, Options: options, ctx: ctx, slot: slot}
 	j.supersede(slot)
 	j.setSnoozed(name, false)
-	if err := c.replayFailure(); err != nil {
+	if err := call.replayFailure(); err != nil {
 		return nil, err
 	}
+
 	for {
-		if value, err := c.run(fn); err != errRetryDue { //nolint:errorlint // it is never wrapped
+		value, err := call.run(fn)
+		if err != errRetryDue { //nolint:errorlint // it is never wrapped
 			return value, err
 		}
 	}
@@ -70,41 +85,45 @@ func Step(ctx context.Context, name string, o Options, fn Func) ([]byte, error) 
 // replayFailure returns the recorded error of a step, or nil if the step has to run.
 func (c *stepCall) replayFailure() error {
 	j := c.journal
-	e := c.slot.entry()
+	entry := c.slot.entry()
 	backoff := c.backoff()
+
 	switch {
-	case e.GetInterrupted() || backoff.entry().GetInterrupted():
+	case entry.GetInterrupted() || backoff.entry().GetInterrupted():
 		c.takeTurn(c.ctx, c.slot)
 		return j.deliverCancellation(c.slot.key)
-	case e == nil:
+	case entry == nil:
 		return nil
 	case backoff != nil:
 		return c.awaitRetry(backoff)
-	case c.Run && e.GetRun() && e.GetReopened(): // it would stand if the handler had started anything after receiving it
+	case c.Run && entry.GetRun() && entry.GetReopened():
+		// The failure would stand if the handler had started anything after receiving it.
 		return c.reopen()
 	}
-	d, err := j.detailOf(e)
-	switch {
-	case err != nil:
+
+	detail, err := j.detailOf(entry)
+	if err != nil {
 		return err
-	case !c.Run || !e.GetRun():
-		return c.replayStep(e, d)
 	}
-	c.awaitFailure(e, d)
-	return c.deliverRun(e, d)
+	if !c.Run || !entry.GetRun() {
+		return c.replayStep(entry, detail)
+	}
+	c.awaitFailure(entry, detail)
+	return c.deliverRun(entry, detail)
 }
 
 // awaitFailure returns when a recorded failure is due.
-func (c *stepCall) awaitFailure(e *pb.JournalEntry, d detail) {
-	if d.Cancelled {
-		c.awaitCancellation(e, d)
+func (c *stepCall) awaitFailure(entry *pb.JournalEntry, detail detail) {
+	if detail.Cancelled {
+		c.awaitCancellation(entry, detail)
 	}
 	c.takeTurn(c.ctx, c.slot)
 }
 
 // reopen removes the recorded failure, so that the step runs again.
 func (c *stepCall) reopen() error {
-	_, err := c.journal.write(&pb.JournalWrite{Forget: []uint32{c.slot.entry().GetNumber()}})
+	forget := &pb.JournalWrite{Forget: []uint32{c.slot.entry().GetNumber()}}
+	_, err := c.journal.write(forget)
 	if err == nil {
 		c.slot.current.Store(nil)
 	}
@@ -113,56 +132,78 @@ func (c *stepCall) reopen() error {
 
 // admit returns nil if the step's function may start with the given context.
 func (c *stepCall) admit(inner context.Context) error {
-	j, k := c.journal, c.slot.key
+	j := c.journal
+	stepKey := c.slot.key
 	switch limit := maxNameBytes - len(protocol.RetrySuffix); {
 	case c.Invalid != nil:
-		return j.fail(permanentf("%s: %w", k, c.Invalid))
+		return j.fail(permanentf("%s: %w", stepKey, c.Invalid))
 	case c.KeyName != nil && !validName(*c.KeyName):
 		return j.fail(invalidName("key", *c.KeyName))
-	case c.Policy != nil && len(k.name) > limit:
-		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes", k, limit))
+	case c.Policy != nil && len(stepKey.name) > limit:
+		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes", stepKey, limit))
 	}
-	if err := c.beforeWork(c.ctx, c.backoff() == nil); err != nil {
+
+	isNew := c.backoff() == nil // a retry is not new work
+	if err := c.beforeWork(c.ctx, isNew); err != nil {
 		return err
 	}
+
 	j.mu.Lock()
 	pause := j.pause
 	cancelled := j.cancelRequested && j.shields == 0
 	recorded := j.recorded
 	j.mu.Unlock()
-	if stopped := isStopped(inner); cancelled || stopped {
+
+	// A graceful cancellation is delivered before the function starts.
+	stopped := isStopped(inner)
+	if cancelled || stopped {
 		if err := c.interrupt(stopped); err != nil {
 			return err
 		}
 	}
-	switch {
-	case pause > 0:
-		return j.fail(&pauseError{pause, fmt.Errorf("the servers have no memory to record %s", k)})
-	case recorded && j.limitOf(c.Options).ofTask && time.Until(j.deadline) < j.timeout()/2:
+
+	if pause > 0 {
+		cause := fmt.Errorf("the servers have no memory to record %s", stepKey)
+		return j.fail(&pauseError{pause, cause})
+	}
+
+	// If the task's timeout limits the step and half of it has passed, the step starts after a
+	// suspension, with a new timeout. The attempt must have recorded work, or it could suspend here
+	// forever.
+	if recorded && j.limitOf(c.Options).ofTask && time.Until(j.deadline) < j.timeout()/2 {
 		return c.suspend(c.ctx, yield)
 	}
 	return nil
 }
 
-// run makes one attempt of a step, and records its value.
+// run makes one attempt of a step, and records its value. It returns errRetryDue if the attempt has
+// failed and the next one is due.
 func (c *stepCall) run(fn Func) ([]byte, error) {
-	j, k := c.journal, c.slot.key
-	own := &scope{journal: j, step: k.name, try: c.try()}
+	j := c.journal
+	name := c.slot.name
+	own := &scope{journal: j, step: name, try: c.try()}
 	defer own.endStream()
 	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, own))
 	defer release()
 	inner := c.startRunning(detached)
 	defer c.endRunning()
+
 	if err := c.admit(inner); err != nil {
 		j.release(c.slot)
 		return nil, err
 	}
+
 	j.startedStep.Store(true)
 	limit := j.limitOf(c.Options)
 	begin := c.markBegun()
-	value, timedOut, err := j.call(inner, limit, c.abandonable(intercepted(c.ctx, k.name, fn)))
+	fn = c.abandonable(intercepted(c.ctx, name, fn))
+	value, timedOut, err := j.call(inner, limit, fn)
+
+	// The function's stream and its time as a running step end before the outcome is recorded. The
+	// deferred calls cover a panic and a step that was not admitted.
 	own.endStream()
 	c.endRunning()
+
 	if c.abandon != nil && wraps(err, errAbandoned) {
 		return nil, err
 	}
@@ -173,11 +214,14 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 		return nil, err
 	}
 	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
-		return nil, cmp.Or(c.interrupt(true), err)
+		return nil, cmp.Or(c.interrupt(true /* stopped */), err)
 	}
 	if err != nil {
-		return nil, c.failed(err, begin, errors.Is(inner.Err(), context.Canceled), timedOut && limit.ofTask)
+		cancelled := errors.Is(inner.Err(), context.Canceled)
+		late := timedOut && limit.ofTask
+		return nil, c.failed(err, begin, cancelled, late)
 	}
+
 	if err := c.record(value, begin); err != nil {
 		return nil, err
 	}
@@ -192,6 +236,7 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	j.mu.Lock()
 	broken := j.broken
 	j.mu.Unlock()
+
 	switch {
 	case j.ctx.Err() != nil: // a shutdown or a lost lease is not a failure of the step
 		j.release(c.slot)
@@ -199,24 +244,27 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	case broken != nil && wraps(err, broken): // for example, the function has called a step
 		return err
 	}
+
 	run := newRun(err, begin)
-	run.detail.Cancelled, run.detail.Calls = cancelled, c.slot.failures+1
+	run.detail.Cancelled = cancelled
+	run.detail.Calls = c.slot.failures + 1
 	if run.snoozed {
 		j.setSnoozed(c.slot.name, true)
 		if err := j.confirmBefore(begin); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case c.Run && cancelled:
-		return c.giveUp(err, run, false)
+		return c.giveUp(err, run, false /* late */)
 	case c.Policy == nil || cancelled:
-		err = c.deliver(&failure{err: err, unwritten: run}, false)
+		err = c.deliver(&failure{err: err, unwritten: run}, false /* final */)
 		if cancelled || run.snoozed {
 			return err
 		}
 		return cmp.Or(c.recordBeforeWaits(), err)
-	case run.snoozed: // it is not an attempt of the step
+	case run.snoozed: // a snooze is not an attempt of the step
 		j.release(c.slot)
 		return err
 	}
@@ -225,22 +273,27 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 
 // deliver notes a failure that the handler is about to see, and returns its error. Unless it is
 // final, the step can be called again.
-func (c *stepCall) deliver(f *failure, final bool) error {
+func (c *stepCall) deliver(failure *failure, final bool) error {
 	j := c.journal
-	f.slot, f.delivered = c.slot, time.Now()
-	if !f.ofRun && c.blocksScope() {
-		f.owner = c.scope
+	failure.slot = c.slot
+	failure.delivered = time.Now()
+	if !failure.ofRun && c.blocksScope() {
+		failure.owner = c.scope
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.sawStepFailure = j.sawStepFailure || !f.ofRun
-	c.slot.used, c.slot.failures = final, c.slot.failures+1
-	if f.unwritten != nil || c.slot.entry().GetProvisional() || c.slot.entry().GetReopened() {
-		j.open = append(j.open, f)
+	j.sawStepFailure = j.sawStepFailure || !failure.ofRun
+	c.slot.used = final
+	c.slot.failures++
+
+	// The failure stays open while a retry could undo it.
+	if failure.unwritten != nil || c.slot.entry().GetProvisional() || c.slot.entry().GetReopened() {
+		j.open = append(j.open, failure)
 	} else {
-		j.standing = append(j.standing, f)
+		j.standing = append(j.standing, failure)
 	}
-	return f.err
+	return failure.err
 }
 
 // Now records a step without a value, and returns when it finished on the servers' clock. All SDKs
@@ -250,11 +303,15 @@ func Now(ctx context.Context, name string) (time.Time, error) {
 	if j == nil {
 		return time.Time{}, errNoTask
 	}
+
+	// The slot is taken before the step, and keeps its entry even if another branch forgets the name.
 	j.loading.Do(j.load)
 	j.mu.Lock()
-	slot := j.slotOf(key{pb.JournalEntry_step, name}) // it keeps its entry even if another branch forgets the name
+	slot := j.slotOf(key{pb.JournalEntry_step, name})
 	j.mu.Unlock()
-	_, err := Step(ctx, name, Options{Run: true}, func(context.Context) ([]byte, error) { return nil, nil })
+
+	noValue := func(context.Context) ([]byte, error) { return nil, nil }
+	_, err := Step(ctx, name, Options{Run: true}, noValue)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -266,6 +323,6 @@ func (j *Journal) Took(name string) time.Duration {
 	if j == nil {
 		return 0
 	}
-	s := j.lookup(key{pb.JournalEntry_step, name})
-	return s.entry().GetFinishedAt().AsTime().Sub(s.started())
+	slot := j.lookup(key{pb.JournalEntry_step, name})
+	return slot.entry().GetFinishedAt().AsTime().Sub(slot.started())
 }

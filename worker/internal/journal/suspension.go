@@ -13,10 +13,18 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A handler that waits for a pending entry, such as a sleep or a signal, does not block until it is
+// ready. Its attempt ends as suspended, and the servers lease the task again when the wait is over.
+//
+// Other goroutines of the handler may still be working, so a wait has two stages. It is first
+// parked: its goroutine blocks while the others continue, and the wait may end meanwhile. Once they
+// are waiting too or seem to be done, the scope is suspended with all its parked waits. Suspension
+// combines the waits of the root scope for the servers.
+
 const (
 	// parkPoll is how often a parked wait checks for work outside operations.
 	parkPoll = 20 * time.Millisecond
-	// refreshPause follows a refresh that came before the deadline on the servers' clock.
+	// refreshPause is the pause after a refresh that came before the deadline on the servers' clock.
 	refreshPause = 100 * time.Millisecond
 	// goroutineGrace is how long a wait lets other goroutines work outside operations.
 	goroutineGrace = 500 * time.Millisecond
@@ -32,8 +40,8 @@ type Patience func() time.Duration
 type patienceKey struct{}
 
 // WithPatience returns a context for the operations of a branch that is not a goroutine.
-func WithPatience(ctx context.Context, p Patience) context.Context {
-	return context.WithValue(ctx, patienceKey{}, p)
+func WithPatience(ctx context.Context, patience Patience) context.Context {
+	return context.WithValue(ctx, patienceKey{}, patience)
 }
 
 // Stalls is called repeatedly while a wait is parked. It returns how many running steps cannot end
@@ -44,10 +52,11 @@ type Stalls func() int
 type stallsKey struct{}
 
 // WithStalls returns a context for the operations of a branch on which running steps may depend.
-func WithStalls(ctx context.Context, s Stalls) context.Context {
-	return context.WithValue(ctx, stallsKey{}, s)
+func WithStalls(ctx context.Context, stalls Stalls) context.Context {
+	return context.WithValue(ctx, stallsKey{}, stalls)
 }
 
+// countStalls calls the Stalls of ctx. It returns 0 if there is none.
 func countStalls(ctx context.Context) int {
 	if count, ok := ctx.Value(stallsKey{}).(Stalls); ok {
 		return count()
@@ -58,41 +67,48 @@ func countStalls(ctx context.Context) int {
 // Goroutine identifies a goroutine.
 type Goroutine uint64
 
-// CurrentGoroutine takes several microseconds, so replays of successful entries do not use it.
+// CurrentGoroutine returns the caller's goroutine. It takes several microseconds, so replays of
+// successful entries do not use it.
 func CurrentGoroutine() Goroutine {
+	// A stack trace starts with "goroutine ID [".
 	var buffer [40]byte
-	text := bytes.TrimPrefix(buffer[:runtime.Stack(buffer[:], false)], []byte("goroutine "))
+	size := runtime.Stack(buffer[:], false /* all */)
+	text := bytes.TrimPrefix(buffer[:size], []byte("goroutine "))
 	text, _, _ = bytes.Cut(text, []byte(" "))
-	id, _ := strconv.ParseUint(string(text), 10, 64) // if the format changes, all are 0, and failures stand
+
+	// If the format changes, all goroutines get the ID 0, and failures stand.
+	id, _ := strconv.ParseUint(string(text), 10, 64)
 	return Goroutine(id)
 }
 
 // patienceOf returns nil unless the caller is a command of a script.
 func patienceOf(ctx context.Context) Patience {
-	p, _ := ctx.Value(patienceKey{}).(Patience)
-	return p
+	patience, _ := ctx.Value(patienceKey{}).(Patience)
+	return patience
 }
 
+// isOwner reports whether the caller is the goroutine that runs the scope's handler or branch.
 func (s *scope) isOwner(ctx context.Context) bool {
 	return patienceOf(ctx) == nil && CurrentGoroutine() == s.owner
 }
 
 // wait is a request to suspend until all of some entries are ready, or the first.
 type wait struct {
-	numbers  []uint32
-	first    bool
-	forked   bool // it is not from the scope's owner
-	shielded bool // see Shield
-	inShield bool // a Shield has been in progress since it began
+	numbers  []uint32 // the entries
+	first    bool     // the wait ends with the first of them
+	forked   bool     // it is not from the scope's owner
+	shielded bool     // see Shield
+	inShield bool     // a Shield has been in progress since it began
 
 	// If due is set, the slots are ready at that time. The wait then ends if it is still parked.
 	slots []*slot
 	due   time.Time
 }
 
-func deadlineOf(s *slot) time.Time {
-	if d := s.entry().GetDeadline(); d != nil {
-		return d.AsTime()
+// deadlineOf returns the deadline of a slot's entry, or the zero time.
+func deadlineOf(slot *slot) time.Time {
+	if deadline := slot.entry().GetDeadline(); deadline != nil {
+		return deadline.AsTime()
 	}
 	return time.Time{}
 }
@@ -100,44 +116,58 @@ func deadlineOf(s *slot) time.Time {
 // waitFor returns nil if all slots are ready, or become ready while other branches work. due is
 // when they will be at the latest, or zero.
 func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) error {
-	w := wait{due: due}
+	wait := wait{due: due}
 	for _, slot := range slots {
-		if e := slot.entry(); pending(e) {
-			w.numbers, w.slots = append(w.numbers, e.GetNumber()), append(w.slots, slot)
+		if entry := slot.entry(); pending(entry) {
+			wait.numbers = append(wait.numbers, entry.GetNumber())
+			wait.slots = append(wait.slots, slot)
 		} else {
 			s.journal.stopExpecting(slot.key)
 		}
 	}
-	if len(w.numbers) == 0 {
+	if len(wait.numbers) == 0 {
 		return nil
 	}
-	if err := s.journal.settle(nil, key{}); err != nil { // a Step may have failed while the entries were written
+
+	// A Step may have failed while the entries were written.
+	if err := s.journal.settle(nil, key{}); err != nil {
 		return err
 	}
-	return s.suspend(ctx, w)
+	return s.suspend(ctx, wait)
 }
 
 // refresh fetches the current state of a due wait's pending entries by repeating their writes. It
 // reports whether the wait is over.
-func (j *Journal) refresh(w *wait) (ready bool) {
+func (j *Journal) refresh(wait *wait) (ready bool) {
 	j.settling.Lock()
 	defer j.settling.Unlock()
+
 	var writes []*pb.JournalWrite
 	j.mu.Lock()
-	for _, s := range w.slots {
-		if e := s.entry(); !w.due.IsZero() && j.slots[s.key] == s && pending(e) {
-			writes = append(writes, &pb.JournalWrite{Kind: s.kind, Name: s.name, Candidates: e.GetCandidates(), Backoff: e.Backoff})
+	for _, slot := range wait.slots {
+		entry := slot.entry()
+		if wait.due.IsZero() || j.slots[slot.key] != slot || !pending(entry) {
+			continue
 		}
+		writes = append(writes, &pb.JournalWrite{
+			Kind:       slot.kind,
+			Name:       slot.name,
+			Candidates: entry.GetCandidates(),
+			Backoff:    entry.Backoff,
+		})
 	}
 	j.mu.Unlock()
-	results, _ := j.send(writes) // the suspension does not depend on it
-	for _, r := range results {
-		j.updateCandidates(r)
+
+	// An error is ignored, because the suspension does not depend on the refresh.
+	results, _ := j.send(writes)
+	for _, result := range results {
+		j.updateCandidates(result)
 	}
-	if w.first {
-		return slices.ContainsFunc(w.slots, func(s *slot) bool { return !pending(s.entry()) })
+
+	if wait.first {
+		return slices.ContainsFunc(wait.slots, func(s *slot) bool { return !pending(s.entry()) })
 	}
-	return !slices.ContainsFunc(w.slots, func(s *slot) bool { return pending(s.entry()) })
+	return !slices.ContainsFunc(wait.slots, func(s *slot) bool { return pending(s.entry()) })
 }
 
 // yield waits for an entry that does not exist, so the task resumes at once, with a new timeout.
@@ -148,8 +178,10 @@ var yield = wait{numbers: []uint32{math.MaxUint32}}
 // them or hide their errors. It returns nil if the wait ends meanwhile. The caller has entered an
 // operation.
 func (s *scope) suspend(ctx context.Context, w wait) error {
-	j, owner := s.journal, s.isOwner(ctx)
+	j := s.journal
+	owner := s.isOwner(ctx)
 	w.forked = !owner
+
 	j.mu.Lock()
 	s.parked = append(s.parked, &w)
 	j.waits[&w] = true
@@ -159,6 +191,8 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 	}
 	j.notify()
 	j.mu.Unlock()
+
+	// While it is parked, a branch of Parallel does not count as running.
 	s.atBarrier(1)
 	ready := s.park(ctx, &w, owner)
 	s.atBarrier(-1)
@@ -166,17 +200,21 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer j.notify()
+
 	w.due = time.Time{}
 	err := s.refusal()
 	switch {
 	case !slices.Contains(s.parked, &w): // another wait has suspended the scope
 		return ErrSuspended
-	case err == nil && ctx.Err() != nil && j.ctx.Err() == nil && !errors.Is(context.Cause(ctx), ErrSuspended):
+	case err == nil && ctx.Err() != nil && j.ctx.Err() == nil &&
+		!errors.Is(context.Cause(ctx), ErrSuspended):
+		// The handler itself has cancelled the wait.
 		err = interruption(ctx)
 	case err == nil && !ready, errors.Is(err, ErrSuspended):
 		s.unpark()
 		return ErrSuspended
 	}
+
 	s.parked = slices.DeleteFunc(s.parked, func(p *wait) bool { return p == &w })
 	delete(j.waits, &w)
 	return err
@@ -185,7 +223,8 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 // unpark suspends the scope with all its parked waits. The caller holds mu.
 func (s *scope) unpark() {
 	for _, w := range s.parked {
-		s.waits, s.forked = append(s.waits, *w), s.forked || w.forked
+		s.waits = append(s.waits, *w)
+		s.forked = s.forked || w.forked
 	}
 	s.parked = nil
 	s.journal.notify()
@@ -193,8 +232,9 @@ func (s *scope) unpark() {
 
 // park blocks while other goroutines of the scope are working, or other branches of Parallel if the
 // wait has a deadline. It reports whether the wait has ended, and the attempt may continue.
-func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
-	j, begin := s.journal, time.Now()
+func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
+	j := s.journal
+	begin := time.Now()
 	patience := patienceOf(ctx)
 	shared := !owner && patience == nil // other goroutines are known to exist
 	if patience == nil {
@@ -202,46 +242,59 @@ func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 	}
 
 	idleSince := begin
-	started := -1
+	started := -1 // s.started when it was last read
 	var refreshed time.Time
 	for ctx.Err() == nil {
 		stalled := countStalls(ctx)
+
 		j.mu.Lock()
 		busy := s.active > len(s.parked)+stalled
-		over := s.refusal() != nil
+		refused := s.refusal() != nil
 		changes := j.changes()
-		beside := !w.due.IsZero() && s.hasWorkingSibling()
-		due := !w.due.IsZero() && (!w.due.After(j.turns.now) || time.Now().After(w.due) && time.Since(refreshed) > refreshPause)
-		busy = busy || beside && len(j.running) > 0
+		hasDeadline := !wait.due.IsZero()
+		besideSibling := hasDeadline && s.hasWorkingSibling()
+		due := hasDeadline && j.needsRefresh(wait, refreshed)
+		busy = busy || besideSibling && len(j.running) > 0
 		if busy || started != s.started {
-			idleSince, started = time.Now(), s.started
+			idleSince = time.Now()
+			started = s.started
 		}
 		shared = shared || owner && s.active > 1
 		j.mu.Unlock()
-		var least time.Duration
-		if shared || beside {
-			least = goroutineGrace
-		}
-		if over || owner && !beside && time.Since(begin) > j.patience(maxOwnerDelay) {
+
+		// The other goroutines may be waiting for the owner, so its delay is bounded.
+		if refused || owner && !besideSibling && time.Since(begin) > j.patience(maxOwnerDelay) {
 			return false
 		}
+
+		// Work outside operations cannot be seen, so it gets a grace period after the last operation.
 		if !busy {
-			delay := j.patience(max(least, patience()))
+			var grace time.Duration
+			if shared || besideSibling {
+				grace = goroutineGrace
+			}
+			delay := j.patience(max(grace, patience()))
 			if time.Since(idleSince) >= delay {
 				return false
 			}
 			j.noteDelay(delay)
 		}
+
 		if due {
 			refreshed = time.Now()
-			if j.refresh(w) {
+			ready := j.refresh(wait)
+			if ready {
 				return true
 			}
-			j.postpone(w)
+			j.postpone(wait)
 		}
-		if !busy && time.Since(idleSince) >= maxPoll && s.pollSignals(w) {
-			return j.signalsContinue()
+		if !busy && time.Since(idleSince) >= maxPoll {
+			signalled := s.pollSignals(wait)
+			if signalled {
+				return j.signalsContinue()
+			}
 		}
+
 		select {
 		case <-changes:
 		case <-ctx.Done():
@@ -249,6 +302,16 @@ func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 		}
 	}
 	return false
+}
+
+// needsRefresh reports whether a wait with a deadline should be refreshed: a result that is no
+// earlier than the deadline has been seen, or the deadline has passed on the worker's clock and
+// refreshPause has passed since the last refresh. The caller holds mu.
+func (j *Journal) needsRefresh(w *wait, refreshed time.Time) bool {
+	if !w.due.After(j.turns.now) {
+		return true
+	}
+	return time.Now().After(w.due) && time.Since(refreshed) > refreshPause
 }
 
 // postpone keeps a wait whose refresh has failed from holding up the results that follow its deadline.
@@ -264,6 +327,7 @@ func (j *Journal) postpone(w *wait) {
 // hasWorkingSibling reports whether another branch of Parallel has neither returned nor parked. The
 // caller is parked, and holds mu.
 func (s *scope) hasWorkingSibling() bool {
+	// Only the innermost group does not count the caller as running.
 	for own := 0; s.group != nil; s, own = s.parent, 1 {
 		if s.group.running > own {
 			return true
@@ -277,8 +341,13 @@ func (s *scope) hasWorkingSibling() bool {
 func (j *Journal) Suspension() *pb.Suspension {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	w := combine(j.root.waits)
-	return &pb.Suspension{Entries: w.numbers, First: w.first, Shielded: (w.shielded || j.shields > 0) && j.level6()}
+
+	wait := combine(j.root.waits)
+	return &pb.Suspension{
+		Entries:  wait.numbers,
+		First:    wait.first,
+		Shielded: (wait.shielded || j.shields > 0) && j.level6(),
+	}
 }
 
 // combine returns a wait that ends no later than the first of several.
@@ -286,16 +355,20 @@ func combine(waits []wait) wait {
 	if len(waits) == 1 {
 		return wait{numbers: waits[0].numbers, first: waits[0].first, shielded: waits[0].shielded}
 	}
+
 	var numbers []uint32
 	shielded := false
 	for _, w := range waits {
 		shielded = shielded || w.shielded
 		if w.first {
 			numbers = append(numbers, w.numbers...)
-		} else { // the wait lasts at least as long as any one entry, and naming all would resume the task for each
+		} else {
+			// The wait lasts at least as long as any one of its entries, and naming all of them would
+			// resume the task for each.
 			numbers = append(numbers, w.numbers[len(w.numbers)-1])
 		}
 	}
+
 	slices.Sort(numbers)
 	return wait{numbers: slices.Compact(numbers), first: true, shielded: shielded}
 }
