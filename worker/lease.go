@@ -36,9 +36,14 @@ type lease struct {
 	cause     error                   // the reason that the lease is gone
 	startSent bool                    // the start has been reported to the servers
 	stopping  bool                    // the handler was asked to stop
-	replaced  bool                    // the outcome is not replaced by a failure (again) if the servers reject it as invalid
-	givenUp   bool                    // its context was cancelled because the session TTL passed without a response from the servers
 	ran       atomic.Bool             // the handler has been called
+
+	// replaced is set if the outcome must not be replaced by a failure, or by another one, when the
+	// servers reject it as invalid.
+	replaced bool
+	// givenUp is set if the handler's context was cancelled because the session TTL passed without a
+	// response from the servers.
+	givenUp bool
 
 	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler
 	// need not wait. take sets it once.
@@ -46,6 +51,7 @@ type lease struct {
 	unconfirmed bool // confirmed is still open
 	stuck       bool // the handler ignores its timeout, and its goroutine has been replaced
 
+	// The handler's latest progress report.
 	percent        uint32
 	message        string
 	progressUnsent bool // percent and message have not been sent yet
@@ -58,24 +64,28 @@ type lease struct {
 	outcome rowlockv1.Outcome // the outcome to send, once the lease has ended
 }
 
-// end sets the outcome.
-func (l *lease) end(o Outcome) {
+// end converts a handler's outcome to the one that is sent to the servers. The caller holds the
+// table's mutex.
+func (l *lease) end(outcome Outcome) {
 	l.state = leaseEnded
-	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
-	l.outcome.UsedSteps = o.Kind != Completed && l.journal.StartedStep()
+	l.outcome.TaskId = l.given.GetId()
+	l.outcome.Token = l.given.GetToken()
+	l.outcome.UsedSteps = outcome.Kind != Completed && l.journal.StartedStep()
 	l.outcome.MissedSteps = l.journal.Missed()
 	l.outcome.Unstarted = false
-	if l.diesWith(o) {
+
+	if l.diesWith(outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Crashed{Crashed: lostContact}
 		return
 	}
-	switch o.Kind {
+
+	switch outcome.Kind {
 	case Completed: // the result has already been copied
-		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
+		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: outcome.Result}
 	case Snoozed:
-		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: o.Delay.Seconds()}
-		if o.HoldsKey && l.given.GetFeatureLevel() >= protocol.LevelHolds {
-			l.outcome.HoldKey = &rowlockv1.KeyHold{Reason: o.HoldReason}
+		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: outcome.Delay.Seconds()}
+		if outcome.HoldsKey && l.given.GetFeatureLevel() >= protocol.LevelHolds {
+			l.outcome.HoldKey = &rowlockv1.KeyHold{Reason: outcome.HoldReason}
 		}
 	case Suspended:
 		l.outcome.Result = &rowlockv1.Outcome_Suspended{Suspended: l.journal.Suspension()}
@@ -83,9 +93,9 @@ func (l *lease) end(o Outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Released{Released: true}
 	case Failed, FailedForGood:
 		l.outcome.Result = &rowlockv1.Outcome_Failed{Failed: &rowlockv1.Failure{
-			Message:           clip(o.Err.Error(), maxErrorBytes),
-			Permanent:         o.Kind == FailedForGood,
-			RetryAfterSeconds: o.Delay.Seconds(),
+			Message:           clip(outcome.Err.Error(), maxErrorBytes),
+			Permanent:         outcome.Kind == FailedForGood,
+			RetryAfterSeconds: outcome.Delay.Seconds(),
 		}}
 	}
 }
@@ -95,23 +105,29 @@ func (l *lease) canUndo() bool { return l.given.GetFeatureLevel() >= protocol.Le
 
 // reportProgress stores the task's progress until it is sent.
 func (l *lease) reportProgress(percent int, message string) {
-	lt := l.table
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
+	table := l.table
+	table.mu.Lock()
+	defer table.mu.Unlock()
 	if l.state != leaseRunning {
 		return
 	}
-	l.percent, l.message = uint32(percent), message
+
+	l.percent = uint32(percent)
+	l.message = message
 	if !l.progressUnsent {
 		l.progressUnsent = true
-		lt.out.progressed = append(lt.out.progressed, l)
+		table.out.progressed = append(table.out.progressed, l)
 	}
-	lt.wakeSender()
+	table.wakeSender()
 }
 
 // held returns the lease's entry in the list of held leases.
 func (l *lease) held() *rowlockv1.HeldLease {
-	return &rowlockv1.HeldLease{TaskId: l.given.GetId(), Token: l.given.GetToken(), Started: l.state == leaseRunning || l.ran.Load()}
+	return &rowlockv1.HeldLease{
+		TaskId:  l.given.GetId(),
+		Token:   l.given.GetToken(),
+		Started: l.state == leaseRunning || l.ran.Load(),
+	}
 }
 
 // leaseDigest returns a lease's contribution to the digest that heartbeats carry. It applies the

@@ -15,6 +15,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A lease passes through the table in this order: receive queues it, take gives it to a handler,
+// finish stores its outcome for sending, and acknowledge removes it. The servers can interrupt that
+// with revoke, stop or refuse.
+//
+// The states of a lease are in lease.go, the data that waits to be sent in outbox.go, and the
+// connection to the servers in link.go.
+
 // leaseTable holds each of a worker's leases from its arrival until its outcome is acknowledged or
 // the servers revoke it. Handlers take tasks from the table and store outcomes in it. The link
 // receives the tasks and sends the outcomes.
@@ -28,8 +35,8 @@ type leaseTable struct {
 	logger *slog.Logger
 	wake   chan<- struct{} // wakes the link's sender; never blocks
 
-	mu     sync.Mutex // guards what follows, and the leases
-	leases map[uint64]*lease
+	mu     sync.Mutex        // guards what follows, and the leases
+	leases map[uint64]*lease // by token
 	digest uint64
 
 	running        map[string]*lease // by task ID, until the handler returns
@@ -74,7 +81,7 @@ type handlerCounts struct {
 }
 
 func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
-	lt := &leaseTable{
+	table := &leaseTable{
 		logger:    config.Logger,
 		wake:      wake,
 		leases:    make(map[uint64]*lease),
@@ -87,10 +94,11 @@ func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
 		remaining: -1,
 	}
 	if config.MaxTasks > 0 {
-		lt.remaining = config.MaxTasks
+		table.remaining = config.MaxTasks
 	}
-	lt.work.L, lt.change.L = &lt.mu, &lt.mu
-	return lt
+	table.work.L = &table.mu
+	table.change.L = &table.mu
+	return table
 }
 
 // logLater queues a log call to run after mu is released. The caller must hold mu and release it
@@ -120,37 +128,44 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	if len(tasks) == 0 {
 		return
 	}
+
+	// The leases of one message share an allocation, which is made outside the lock.
 	fresh := make([]lease, len(tasks))
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
+
 	handlerTime := lt.pace.handlerTime(now)
-	for i, p := range tasks {
-		reissued := lt.reclaim(p)
-		l := &fresh[i]
-		l.given = p
-		l.table = lt
-		l.received = now
-		l.handlerTime = handlerTime
-		l.task.fill(p)
-		l.task.sink = l
-		lt.leases[p.GetToken()] = l
-		lt.digest ^= leaseDigest(p.GetToken())
+	for i, task := range tasks {
+		reissued := lt.reclaim(task)
+		lease := &fresh[i]
+		lease.given = task
+		lease.table = lt
+		lease.received = now
+		lease.handlerTime = handlerTime
+		lease.task.fill(task)
+		lease.task.sink = lease
+		lt.leases[task.GetToken()] = lease
+		lt.digest ^= leaseDigest(task.GetToken())
+
 		if reissued {
-			l.replaced = true // a refusal names only the token, so it may be meant for the earlier outcome
-			lt.settle(l, Outcome{Kind: Released})
+			// A refusal names only the token, so it may be meant for the earlier outcome.
+			lease.replaced = true
+			lt.settle(lease, Outcome{Kind: Released})
 			lt.wakeSender()
 			continue
 		}
+
 		if lt.draining || lt.queue.len() >= maxHeld {
-			lt.releaseUnstarted(l)
+			lt.releaseUnstarted(lease)
 			continue
 		}
-		if lt.isHeld(l) {
-			lt.releaseHeld(l)
+		if lt.isHeld(lease) {
+			lt.releaseHeld(lease)
 			continue
 		}
-		lt.enqueue(l, now)
+		lt.enqueue(lease, now)
 	}
+
 	for range min(lt.counts.idle, lt.queue.len()) {
 		lt.work.Signal()
 	}
@@ -160,14 +175,15 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 // token, and treats the earlier one as lost. A cluster that starts from copied directories issues
 // tokens again. The caller holds mu, and must release the new lease, so that its task returns with
 // another token.
-func (lt *leaseTable) reclaim(p *rowlockv1.LeasedTask) bool {
-	earlier := lt.leases[p.GetToken()]
+func (lt *leaseTable) reclaim(task *rowlockv1.LeasedTask) bool {
+	earlier := lt.leases[task.GetToken()]
 	switch {
 	case earlier == nil && lt.counts.stray+lt.stats.Stuck == 0:
 		return false
-	case earlier == nil: // the servers would accept the writes of a stray handler of the same task
-		stray := lt.running[p.GetId()]
-		return stray != nil && stray.given.GetToken() == p.GetToken()
+	case earlier == nil:
+		// The servers would accept the writes of a stray handler of the same task.
+		stray := lt.running[task.GetId()]
+		return stray != nil && stray.given.GetToken() == task.GetToken()
 	case earlier.state == leaseEnded:
 		lt.drop(earlier)
 	default:
@@ -181,6 +197,7 @@ func (lt *leaseTable) reclaim(p *rowlockv1.LeasedTask) bool {
 func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
+
 	for {
 		for lt.queue.len() == 0 && !lt.closed {
 			lt.counts.idle++
@@ -190,37 +207,49 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 		if lt.closed {
 			return nil
 		}
-		l := lt.queue.pop()
-		if l.state != leaseQueued || lt.snoozeIfRunning(l) || lt.releaseIfPaused(l) {
+
+		// A lease that was released or lost while it waited is still in the queue.
+		lease := lt.queue.pop()
+		if lease.state != leaseQueued {
 			continue
 		}
-		lt.running[l.given.GetId()] = l
-		l.unconfirmed = lt.confirm.needed(l)
-		if l.unconfirmed {
-			l.confirmed = make(chan struct{})
-		} else {
-			lt.startTiming(l)
+		returned := lt.snoozeIfRunning(lease) || lt.releaseIfPaused(lease)
+		if returned {
+			continue
 		}
-		l.state, l.cancel = leaseRunning, cancel
+
+		lt.running[lease.given.GetId()] = lease
+		lease.unconfirmed = lt.confirm.needed(lease)
+		if lease.unconfirmed {
+			lease.confirmed = make(chan struct{})
+		} else {
+			lt.startTiming(lease)
+		}
+		lease.state = leaseRunning
+		lease.cancel = cancel
 		lt.counts.busy++
 		lt.begin()
-		lt.out.started = append(lt.out.started, l)
+
+		lt.out.started = append(lt.out.started, lease)
 		lt.wakeSender()
-		return l
+		return lease
 	}
 }
 
 // finish records the outcome of a handler that returned, and logs it if it is a failure.
-func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
-	if !lt.end(l, o, took) {
+func (lt *leaseTable) finish(lease *lease, outcome Outcome, took time.Duration) {
+	held := lt.end(lease, outcome, took)
+	if !held {
 		return
 	}
-	if o.Kind == Snoozed && o.Err != nil {
-		lt.taskLogger(l, o.Err.Error()).Warn("cannot decode a task; leaving it for a worker that can", "wait", o.Delay)
+
+	if outcome.Kind == Snoozed && outcome.Err != nil {
+		logger := lt.taskLogger(lease, outcome.Err.Error())
+		logger.Warn("cannot decode a task; leaving it for a worker that can", "wait", outcome.Delay)
 	}
-	if o.Kind == Failed || o.Kind == FailedForGood {
-		permanent := o.Kind == FailedForGood || l.journal.IsLastAttempt(l.given)
-		lt.taskLogger(l, o.Err.Error()).Warn("a task failed", "for_good", permanent)
+	if outcome.Kind == Failed || outcome.Kind == FailedForGood {
+		permanent := outcome.Kind == FailedForGood || lease.journal.IsLastAttempt(lease.given)
+		lt.taskLogger(lease, outcome.Err.Error()).Warn("a task failed", "for_good", permanent)
 	}
 }
 
@@ -246,72 +275,83 @@ func (lt *leaseTable) changed() {
 }
 
 // taskLogger returns a logger with the task's attributes and the first line of an error message.
-func (lt *leaseTable) taskLogger(l *lease, message string) *slog.Logger {
-	first, _, _ := strings.Cut(message, "\n")
-	return lt.logger.With("task", l.given.GetId(), "kind", l.given.GetKind(), "attempt", l.given.GetAttempt(), "token", l.given.GetToken(),
-		"error", clip(first, maxLoggedError))
+func (lt *leaseTable) taskLogger(lease *lease, message string) *slog.Logger {
+	firstLine, _, _ := strings.Cut(message, "\n")
+	return lt.logger.With(
+		"task", lease.given.GetId(),
+		"kind", lease.given.GetKind(),
+		"attempt", lease.given.GetAttempt(),
+		"token", lease.given.GetToken(),
+		"error", clip(firstLine, maxLoggedError),
+	)
 }
 
 // end records the outcome of a handler that returned, and reports whether the lease was still held.
-func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
+func (lt *leaseTable) end(lease *lease, outcome Outcome, took time.Duration) (held bool) {
 	lt.mu.Lock()
 	defer lt.unlock()
-	delete(lt.running, l.given.GetId())
-	if l.stuck {
-		lt.unstick(l)
+
+	delete(lt.running, lease.given.GetId())
+	if lease.stuck {
+		lt.unstick(lease)
 		return false
 	}
+
 	lt.counts.busy--
-	lt.stopTiming(l, took)
-	if o.Kind != Released {
-		lt.confirm.observe(l.given.GetKind(), took)
+	lt.stopTiming(lease, took)
+	if outcome.Kind != Released {
+		lt.confirm.observe(lease.given.GetKind(), took)
 	}
-	switch l.state {
+
+	switch lease.state {
 	case leaseRunning:
 		held = true
-		if !l.diesWith(o) {
-			lt.count(o.Kind)
+		if !lease.diesWith(outcome) {
+			lt.count(outcome.Kind)
 		}
-		if o.Kind == Released && !l.ran.Load() {
-			lt.releaseUnstarted(l)
+		if outcome.Kind == Released && !lease.ran.Load() {
+			lt.releaseUnstarted(lease)
 		} else {
-			lt.settle(l, o)
+			lt.settle(lease, outcome)
 		}
-		if l.outcome.GetHoldKey() != nil {
-			lt.holdKey(l)
+		if lease.outcome.GetHoldKey() != nil {
+			lt.holdKey(lease)
 		}
 	case leaseGone:
 		lt.counts.stray--
-		if errors.Is(l.cause, ErrLeaseLost) {
+		if errors.Is(lease.cause, ErrLeaseLost) {
 			lt.stats.Refused++
 			lt.logLater(func() {
 				lt.logger.Warn("dropping the outcome of a task whose lease was lost",
-					"task", l.given.GetId(), "token", l.given.GetToken(), "outcome", o.Kind.String())
+					"task", lease.given.GetId(),
+					"token", lease.given.GetToken(),
+					"outcome", outcome.Kind.String())
 			})
 		}
 	}
+
 	lt.wakeSender()
 	lt.changed()
 	return held
 }
 
 // settle sets a lease's outcome and queues it for sending. The caller holds mu.
-func (lt *leaseTable) settle(l *lease, o Outcome) {
-	l.end(o)
-	lt.out.outcomes = append(lt.out.outcomes, l)
+func (lt *leaseTable) settle(lease *lease, outcome Outcome) {
+	lease.end(outcome)
+	lt.out.outcomes = append(lt.out.outcomes, lease)
 }
 
 // releaseUnstarted releases a lease whose handler has not been called, and never will be. The
 // caller holds mu.
-func (lt *leaseTable) releaseUnstarted(l *lease) {
-	lt.settle(l, Outcome{Kind: Released})
-	l.outcome.Unstarted = l.canUndo()
+func (lt *leaseTable) releaseUnstarted(lease *lease) {
+	lt.settle(lease, Outcome{Kind: Released})
+	lease.outcome.Unstarted = lease.canUndo()
 	lt.wakeSender()
 }
 
 // count adds a handler's outcome to the statistics. The caller holds mu.
-func (lt *leaseTable) count(k OutcomeKind) {
-	switch k {
+func (lt *leaseTable) count(kind OutcomeKind) {
+	switch kind {
 	case Completed:
 		lt.stats.Completed++
 	case Failed, FailedForGood:
@@ -326,10 +366,10 @@ func (lt *leaseTable) count(k OutcomeKind) {
 }
 
 // drop removes a lease from the table. The caller holds mu.
-func (lt *leaseTable) drop(l *lease) {
-	delete(lt.leases, l.given.GetToken())
-	lt.forgetHold(l)
-	lt.digest ^= leaseDigest(l.given.GetToken())
+func (lt *leaseTable) drop(lease *lease) {
+	delete(lt.leases, lease.given.GetToken())
+	lt.forgetHold(lease)
+	lt.digest ^= leaseDigest(lease.given.GetToken())
 	lt.changed()
 }
 
@@ -337,9 +377,10 @@ func (lt *leaseTable) drop(l *lease) {
 func (lt *leaseTable) acknowledge(tokens []uint64) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
+
 	for _, token := range tokens {
-		if l, ok := lt.leases[token]; ok && l.state == leaseEnded {
-			lt.drop(l)
+		if lease, ok := lt.leases[token]; ok && lease.state == leaseEnded {
+			lt.drop(lease)
 		}
 	}
 	lt.changed()
@@ -350,37 +391,56 @@ func (lt *leaseTable) acknowledge(tokens []uint64) {
 func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
 	lt.mu.Lock()
 	defer lt.unlock()
-	for _, r := range refusals {
-		l, ok := lt.leases[r.GetToken()]
-		if !ok || l.state != leaseEnded {
+
+	for _, refusal := range refusals {
+		lease, ok := lt.leases[refusal.GetToken()]
+		if !ok || lease.state != leaseEnded {
 			continue
 		}
-		switch codes.Code(r.GetStatus().GetCode()) {
+
+		status := refusal.GetStatus()
+		switch codes.Code(status.GetCode()) {
 		case codes.Unavailable, codes.ResourceExhausted, codes.Aborted, codes.DeadlineExceeded:
-			lt.out.outcomes = append(lt.out.outcomes, l) // sent with the next message, within checkInterval
+			// The outcome is sent again with the next message, within checkInterval.
+			lt.out.outcomes = append(lt.out.outcomes, lease)
 			continue
 		case codes.InvalidArgument:
-			if len(l.outcome.GetCompleted()) > MaxResultBytes && l.shortResult != nil {
-				lt.settle(l, Outcome{Kind: Completed, Result: l.shortResult})
-				l.shortResult = nil
-				lt.wakeSender()
-				continue
-			}
-			if !l.replaced {
-				l.replaced = true
-				lt.logLater(func() {
-					lt.taskLogger(l, r.GetStatus().GetMessage()).Warn("an outcome was refused: the task fails permanently")
-				})
-				lt.settle(l, Outcome{Kind: FailedForGood, Err: statusError(r.GetStatus().GetMessage())})
-				lt.wakeSender()
+			replaced := lt.replaceOutcome(lease, status.GetMessage())
+			if replaced {
 				continue
 			}
 		}
-		lt.drop(l)
+
+		lt.drop(lease)
 		lt.stats.Refused++
-		lt.logLater(func() { lt.taskLogger(l, r.GetStatus().GetMessage()).Warn("an outcome was refused") })
+		lt.logLater(func() {
+			lt.taskLogger(lease, status.GetMessage()).Warn("an outcome was refused")
+		})
 	}
 	lt.changed()
+}
+
+// replaceOutcome queues another outcome in place of one that the servers rejected as invalid, and
+// reports whether it did. An oversized result is replaced by its short form if it has one.
+// Otherwise the task fails permanently with the servers' message, unless lease.replaced forbids
+// that. The caller holds mu, and releases it with unlock.
+func (lt *leaseTable) replaceOutcome(lease *lease, message string) bool {
+	switch {
+	case len(lease.outcome.GetCompleted()) > MaxResultBytes && lease.shortResult != nil:
+		lt.settle(lease, Outcome{Kind: Completed, Result: lease.shortResult})
+		lease.shortResult = nil
+	case !lease.replaced:
+		lease.replaced = true
+		lt.logLater(func() {
+			lt.taskLogger(lease, message).Warn("an outcome was refused: the task fails permanently")
+		})
+		lt.settle(lease, Outcome{Kind: FailedForGood, Err: statusError(message)})
+	default:
+		return false
+	}
+
+	lt.wakeSender()
+	return true
 }
 
 // statusError is an error with a server's message.
@@ -393,18 +453,23 @@ func (e statusError) Error() string { return string(e) }
 func (lt *leaseTable) revoke(revocations []*rowlockv1.Revocation) {
 	lt.mu.Lock()
 	defer lt.unlock()
-	for _, r := range revocations {
-		l, ok := lt.leases[r.GetToken()]
-		if !ok || l.state == leaseEnded {
+
+	for _, revocation := range revocations {
+		lease, ok := lt.leases[revocation.GetToken()]
+		if !ok || lease.state == leaseEnded {
 			continue
 		}
-		if id := r.GetTaskId(); id != "" && id != l.given.GetId() {
+		if id := revocation.GetTaskId(); id != "" && id != lease.given.GetId() {
 			continue // meant for an earlier lease with this token
 		}
+
 		lt.logLater(func() {
-			lt.logger.Info("a lease ended", "task", l.given.GetId(), "token", l.given.GetToken(), "reason", r.GetReason())
+			lt.logger.Info("a lease ended",
+				"task", lease.given.GetId(),
+				"token", lease.given.GetToken(),
+				"reason", revocation.GetReason())
 		})
-		lt.lose(l, causeOf(r.GetReason()))
+		lt.lose(lease, causeOf(revocation.GetReason()))
 	}
 }
 
@@ -420,32 +485,35 @@ func causeOf(reason string) error {
 }
 
 // lose removes a lease that has no outcome, and cancels its handler. The caller holds mu.
-func (lt *leaseTable) lose(l *lease, cause error) {
-	if l.state == leaseRunning {
-		l.cancel(cause)
+func (lt *leaseTable) lose(lease *lease, cause error) {
+	if lease.state == leaseRunning {
+		lease.cancel(cause)
 	}
-	lt.forget(l, cause)
+	lt.forget(lease, cause)
 }
 
 // forget is like lose, but lets the handler continue.
-func (lt *leaseTable) forget(l *lease, cause error) {
-	lt.drop(l)
+func (lt *leaseTable) forget(lease *lease, cause error) {
+	lt.drop(lease)
 	if errors.Is(cause, ErrLeaseLost) {
-		lt.countLost(l)
+		lt.countLost(lease)
 	}
-	running := l.state == leaseRunning
-	l.state, l.cause = leaseGone, cause
-	if !running {
+
+	wasRunning := lease.state == leaseRunning
+	lease.state = leaseGone
+	lease.cause = cause
+	if !wasRunning {
 		return
 	}
+
 	lt.counts.stray++
 	lt.wakeSender() // the capacity has dropped by one
 }
 
 // countLost counts the loss of a lease, unless it was counted when the worker gave the lease up.
 // The caller holds mu.
-func (lt *leaseTable) countLost(l *lease) {
-	if !l.givenUp {
+func (lt *leaseTable) countLost(lease *lease) {
+	if !lease.givenUp {
 		lt.stats.Lost++
 	}
 }
@@ -453,10 +521,12 @@ func (lt *leaseTable) countLost(l *lease) {
 // sorted returns the leases in the order of their tokens. The caller holds mu.
 func (lt *leaseTable) sorted() []*lease {
 	all := make([]*lease, 0, len(lt.leases))
-	for _, l := range lt.leases {
-		all = append(all, l)
+	for _, lease := range lt.leases {
+		all = append(all, lease)
 	}
-	slices.SortFunc(all, func(a, b *lease) int { return cmp.Compare(a.given.GetToken(), b.given.GetToken()) })
+	slices.SortFunc(all, func(a, b *lease) int {
+		return cmp.Compare(a.given.GetToken(), b.given.GetToken())
+	})
 	return all
 }
 
@@ -468,19 +538,20 @@ func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	}
 	lt.mu.Lock()
 	defer lt.unlock()
-	for _, r := range requests {
-		l, ok := lt.leases[r.GetToken()]
+
+	for _, request := range requests {
+		lease, ok := lt.leases[request.GetToken()]
 		switch {
-		case !ok || l.stopping: // the servers repeat the request
-		case l.state == leaseQueued:
-			lt.releaseUnstarted(l)
-		case l.state == leaseRunning:
-			l.stopping = true
+		case !ok || lease.stopping: // the servers repeat the request
+		case lease.state == leaseQueued:
+			lt.releaseUnstarted(lease)
+		case lease.state == leaseRunning:
+			lease.stopping = true
 			lt.logLater(func() {
-				lt.logger.Info("a task was asked to stop for the next "+
-					"tick of its schedule", "task", l.given.GetId(), "token", l.given.GetToken())
+				lt.logger.Info("a task was asked to stop for the next tick of its schedule",
+					"task", lease.given.GetId(), "token", lease.given.GetToken())
 			})
-			l.cancel(ErrSuperseded)
+			lease.cancel(ErrSuperseded)
 		}
 	}
 }
@@ -489,10 +560,10 @@ func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 func (lt *leaseTable) requestCancellations(leases []*rowlockv1.HeldLease) {
 	for _, held := range leases {
 		lt.mu.Lock()
-		l := lt.leases[held.GetToken()]
+		lease := lt.leases[held.GetToken()]
 		lt.mu.Unlock()
-		if l != nil {
-			l.journal.RequestCancellation()
+		if lease != nil {
+			lease.journal.RequestCancellation()
 		}
 	}
 }
@@ -500,29 +571,31 @@ func (lt *leaseTable) requestCancellations(leases []*rowlockv1.HeldLease) {
 // fifo is a queue of leases in arrival order. It is a ring buffer that grows by doubling.
 type fifo struct {
 	ring  []*lease // its length is a power of two
-	first int
+	first int      // the index of the oldest lease
 	count int
 }
 
 func (q *fifo) len() int { return q.count }
 
 // push appends a lease.
-func (q *fifo) push(l *lease) {
+func (q *fifo) push(newest *lease) {
 	if q.count == len(q.ring) {
 		bigger := make([]*lease, max(64, 2*len(q.ring)))
 		n := copy(bigger, q.ring[q.first:])
 		copy(bigger[n:], q.ring[:q.first])
-		q.ring, q.first = bigger, 0
+		q.ring = bigger
+		q.first = 0
 	}
-	q.ring[(q.first+q.count)&(len(q.ring)-1)] = l
+
+	q.ring[(q.first+q.count)&(len(q.ring)-1)] = newest
 	q.count++
 }
 
 // pop removes and returns the first lease. The queue must not be empty.
 func (q *fifo) pop() *lease {
-	l := q.ring[q.first]
+	oldest := q.ring[q.first]
 	q.ring[q.first] = nil
 	q.first = (q.first + 1) & (len(q.ring) - 1)
 	q.count--
-	return l
+	return oldest
 }

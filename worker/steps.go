@@ -7,20 +7,41 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
+// This file connects a lease to its journal (internal/journal), which implements durable steps. It
+// provides the journal's codec and the log messages about steps.
+
 // handlerContext returns the context in which a handler can use durable steps and enqueue follow-ups.
-func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseFunc, l *lease) context.Context {
-	ctx = client.AsBatchMember(ctx, l.given.GetRelated().GetBatchId(), l.given.GetId(), l.given.GetToken())
-	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
-	return l.journal.Start(ctx, journal.Attempt{
-		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,
-		Log: l, Warner: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun, Streams: w.streamSender,
-		Host: &w.host,
+func (w *Worker) handlerContext(
+	ctx context.Context,
+	cancel context.CancelCauseFunc,
+	lease *lease,
+) context.Context {
+	given := lease.given
+	ctx = client.AsBatchMember(ctx, given.GetRelated().GetBatchId(), given.GetId(), given.GetToken())
+
+	lease.task.journal = &lease.journal
+	lease.codec = journalCodec{&w.coder, &lease.task}
+	return lease.journal.Start(ctx, journal.Attempt{
+		Task:         given,
+		Store:        w.journals,
+		Cache:        w.journalCache,
+		Codec:        &lease.codec,
+		Log:          lease,
+		Streams:      w.streamSender,
+		Warner:       lease,
+		Postponer:    &lease.codec,
+		TraceContext: &lease.task.TraceContext,
+		Cancel:       cancel,
+		Goroutine:    lease.goroutine,
+		StepAsRun:    w.config.StepAsRun,
+		Host:         &w.host,
 	})
 }
 
 // LogStepFailure implements journal.FailureLog.
 func (l *lease) LogStepFailure(step string, attempt int, message string, last bool) {
-	l.table.taskLogger(l, message).Warn("a step failed", "step", step, "step_attempt", attempt, "for_good", last)
+	l.table.taskLogger(l, message).Warn("a step failed",
+		"step", step, "step_attempt", attempt, "for_good", last)
 }
 
 // journalCodec handles an undecodable journal value in the same way as coder handles an undecodable
@@ -30,6 +51,7 @@ type journalCodec struct {
 	task *RawTask
 }
 
+// Decode implements client.Codec.
 func (c *journalCodec) Decode(ctx context.Context, subject string, data []byte) ([]byte, error) {
 	plain, err := c.plain(ctx, subject, data)
 	if err != nil {
@@ -46,17 +68,21 @@ func (c *journalCodec) Postpone(ctx context.Context, reason string) error {
 
 // WarnOfOlderReceive implements journal.Warner.
 func (l *lease) WarnOfOlderReceive(mailbox, older, newer string) {
-	l.task.Logger().Warn("a receive waits behind an older one, which gets the next message; race a receive with steps.First, "+
-		"which withdraws it if it loses", "mailbox", mailbox, "older", older, "receive", newer)
+	l.task.Logger().Warn(
+		"a receive waits behind an older one, which gets the next message; race a receive with steps.First, which withdraws it if it loses",
+		"mailbox", mailbox, "older", older, "receive", newer)
 }
 
 // WarnOfMissedSteps implements journal.Warner.
 func (l *lease) WarnOfMissedSteps(names []string, total int) {
-	l.task.Logger().Warn("recorded steps were not reached; if a deploy renamed them, their work can be repeated", "steps", names, "total", total)
+	l.task.Logger().Warn(
+		"recorded steps were not reached; if a deploy renamed them, their work can be repeated",
+		"steps", names, "total", total)
 }
 
 // WarnOfCaughtSnooze implements journal.Warner.
 func (l *lease) WarnOfCaughtSnooze(step string) {
-	l.task.Logger().Warn("the handler caught a snooze of a step and then suspended; a replay runs that step again, "+
-		"so return the snooze, or use RetryAfter in the step instead", "step", step)
+	l.task.Logger().Warn(
+		"the handler caught a snooze of a step and then suspended; a replay runs that step again, so return the snooze, or use RetryAfter in the step instead",
+		"step", step)
 }

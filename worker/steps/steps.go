@@ -17,17 +17,22 @@ import (
 // MaxValueBytes is the size limit of an encoded value.
 const MaxValueBytes = journal.MaxValueBytes
 
+// Errors that steps and waits return.
 var (
 	// ErrSuspended means that the task has to wait. The handler should return it.
 	ErrSuspended = journal.ErrSuspended
+
 	// ErrSignalTimeout means that a signal did not arrive in time. If the handler returns it, the
 	// task fails permanently.
 	ErrSignalTimeout = journal.ErrSignalTimeout
+
 	// ErrCancelled is the result of a timer, signal or candidate that First cancelled. If the handler
 	// returns it, the task fails permanently.
 	ErrCancelled = journal.ErrLoser
+
 	// ErrStepTimeout means that the function of a step exceeded its Timeout.
 	ErrStepTimeout = journal.ErrStepTimeout
+
 	// ErrTaskCancelled is a graceful cancellation. The steps and waits in progress return it, or else
 	// the next one, also at every replay. Later calls work normally, so that the handler can
 	// compensate and then return it. See client.Client.CancelGracefully.
@@ -44,6 +49,7 @@ type (
 	//   - Details is the JSON of the result of the method ErrorDetails() any, likewise. It is empty
 	//     if that exceeds 16 KiB.
 	StepFailedError = journal.StepFailedError
+
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's
 	// Name, task ID and error Message. If the handler returns it, the task fails permanently.
 	ChildFailedError = journal.ChildFailedError
@@ -58,32 +64,59 @@ type (
 // *StepFailedError only if the error is worker.Permanent, is listed with Final or FinalIf, or has
 // used up the attempts. worker.RetryAfter extends a delay, and worker.Snooze is returned unchanged.
 // An attempt that would outlast the task's timeout fails shortly before it.
-func Run[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
-	return step(ctx, name, fn, optionsOf(ctx, true, options))
+func Run[T any](
+	ctx context.Context,
+	name string,
+	fn func(context.Context) (T, error),
+	options ...StepOption,
+) (T, error) {
+	return step(ctx, name, fn, optionsOf(ctx, true /* run */, options))
 }
 
 // Exec is Run for a function without a value.
-func Exec(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
-	return do(ctx, name, fn, optionsOf(ctx, true, options))
+func Exec(
+	ctx context.Context,
+	name string,
+	fn func(context.Context) error,
+	options ...StepOption,
+) error {
+	return do(ctx, name, fn, optionsOf(ctx, true /* run */, options))
 }
 
 // Step is like Run, but returns every error of fn unless it has MaxAttempts. The reference for
 // durable steps has its rules.
 //
 // Deprecated: Use Run, whose failures do not depend on what the handler does next.
-func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
-	return step(ctx, name, fn, optionsOf(ctx, false, options))
+func Step[T any](
+	ctx context.Context,
+	name string,
+	fn func(context.Context) (T, error),
+	options ...StepOption,
+) (T, error) {
+	return step(ctx, name, fn, optionsOf(ctx, false /* run */, options))
 }
 
 // Do is Step for a function without a value.
 //
 // Deprecated: Use Exec.
-func Do(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
-	return do(ctx, name, fn, optionsOf(ctx, false, options))
+func Do(
+	ctx context.Context,
+	name string,
+	fn func(context.Context) error,
+	options ...StepOption,
+) error {
+	return do(ctx, name, fn, optionsOf(ctx, false /* run */, options))
 }
 
-func step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), o journal.Options) (T, error) {
-	data, err := journal.Step(ctx, name, o, encoding(name, fn))
+// step implements Run and Step. It decodes even a value that fn has just returned, so that the
+// first run and a replay return the same.
+func step[T any](
+	ctx context.Context,
+	name string,
+	fn func(context.Context) (T, error),
+	options journal.Options,
+) (T, error) {
+	data, err := journal.Step(ctx, name, options, encoding(name, fn))
 	return decode[T](ctx, name, data, err)
 }
 
@@ -102,8 +135,15 @@ func encoding[T any](name string, fn func(context.Context) (T, error)) journal.F
 	}
 }
 
-func do(ctx context.Context, name string, fn func(context.Context) error, o journal.Options) error {
-	_, err := journal.Step(ctx, name, o, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
+// do implements Exec and Do.
+func do(
+	ctx context.Context,
+	name string,
+	fn func(context.Context) error,
+	options journal.Options,
+) error {
+	noValue := func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) }
+	_, err := journal.Step(ctx, name, options, noValue)
 	return err
 }
 
@@ -136,11 +176,11 @@ func Shield(ctx context.Context, fn func() error) error { return journal.Shield(
 // are unique only within one cluster, so add a prefix of your own if several clusters call the same
 // system. It returns "" outside a handler.
 func IdempotencyKey(ctx context.Context, name string) string {
-	j := journal.From(ctx)
-	if j == nil {
+	attempt := journal.From(ctx)
+	if attempt == nil {
 		return ""
 	}
-	return j.IdempotencyKey(name)
+	return attempt.IdempotencyKey(name)
 }
 
 // Stream returns a writer for a preview of a step's result, such as the answer of a language model,
@@ -193,7 +233,9 @@ func (c *Cursor[T]) Value() T {
 // SaveOption configures Cursor.Save.
 type SaveOption func(*saveOptions)
 
-type saveOptions struct{ forget []string }
+type saveOptions struct {
+	forget []string // the prefixes of Forget
+}
 
 // Forget removes, in the same write, the entries whose names start with prefix, so that the names
 // can be used again. It keeps the cursor itself, and messages and signals that the handler has not
@@ -208,17 +250,21 @@ func Forget(prefix string) SaveOption {
 // context's error. If the handler has not called Value, a replay does not repeat the saves of
 // earlier attempts.
 func (c *Cursor[T]) Save(ctx context.Context, value T, options ...SaveOption) error {
-	var o saveOptions
+	var settings saveOptions
 	for _, option := range options {
-		option(&o)
+		option(&settings)
 	}
+
+	// The cursor keeps the decoded value, so that Value returns the same as in a replay.
 	data, err := encode(ctx, c.name, value)
-	if value, err = decode[T](ctx, c.name, data, err); err != nil {
+	value, err = decode[T](ctx, c.name, data, err)
+	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.checkpoint.Save(ctx, data, o.forget); err != nil {
+	if err := c.checkpoint.Save(ctx, data, settings.forget); err != nil {
 		return err
 	}
 	c.value = value
@@ -236,6 +282,7 @@ func asBytes(pointer any) *[]byte {
 	return nil
 }
 
+// encode is like marshal, but an error also fails the task permanently.
 func encode[T any](ctx context.Context, name string, value T) ([]byte, error) {
 	data, err := marshal(name, value)
 	if err != nil {
@@ -244,6 +291,7 @@ func encode[T any](ctx context.Context, name string, value T) ([]byte, error) {
 	return data, nil
 }
 
+// marshal returns a copy of a []byte or client.Bytes, and any other value as JSON.
 func marshal[T any](name string, value T) ([]byte, error) {
 	if raw := asBytes(&value); raw != nil {
 		return bytes.Clone(*raw), nil
@@ -264,9 +312,11 @@ func decode[T any](ctx context.Context, name string, data []byte, err error) (va
 		*raw = bytes.Clone(data)
 		return value, nil
 	}
+
 	if err := json.Unmarshal(data, &value); err != nil {
 		var zero T
-		return zero, journal.Fail(ctx, fmt.Errorf("the value of %q does not decode into %T: %w", name, zero, err))
+		err = fmt.Errorf("the value of %q does not decode into %T: %w", name, zero, err)
+		return zero, journal.Fail(ctx, err)
 	}
 	return value, nil
 }
