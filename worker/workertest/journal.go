@@ -17,6 +17,10 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
+// A Journal keeps its task in the servers' own state machine (machine.go), so that steps follow the
+// same rules in a test as in a cluster. An attempt starts with lease and ends with finish. While
+// the task is suspended, poll applies the events that are due, and skipTo advances the clock.
+
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with
 // UseJournal to test retries and deploys. It is safe for concurrent use, so signals can also be
 // sent during a run. The zero value is empty.
@@ -26,18 +30,25 @@ type Journal struct {
 	mu      sync.Mutex // guards what follows
 	machine *machine   // nil until it is needed
 	taskID  string
+
 	// keyPrefix is that of the child that this one replaces, if any.
 	keyPrefix string
-	events    []event
-	children  []*spawn
+
+	events   []event
+	children []*spawn
+
 	// suspension is what the last attempt waits for, if its run ended before the task could continue.
 	suspension *pb.Suspension
+
 	// attempt is the view of the latest attempt, if any.
 	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
+
 	// The latest attempt has the limit maxAttempts and follows a number of failures, of which the
 	// first forgiven preceded the last progress.
-	maxAttempts, failures, forgiven int
+	maxAttempts int
+	failures    int
+	forgiven    int
 }
 
 // event is something that happens when the clock reaches at. apply is called with mu held.
@@ -46,7 +57,7 @@ type event struct {
 	apply func()
 }
 
-// lock locks mu, and returns the machine.
+// lock locks mu, and returns the machine, which it creates on first use.
 func (j *Journal) lock() *machine {
 	j.mu.Lock()
 	if j.machine == nil {
@@ -68,19 +79,23 @@ func (j *Journal) Send(mailbox string, payload any, messageID string) (duplicate
 	return j.sendNow(task.Signal{Name: mailbox, MessageID: cmp.Or(messageID, rand.Text())}, payload)
 }
 
-func (j *Journal) sendNow(s task.Signal, payload any) (duplicate bool, err error) {
-	if s.Payload, err = encodeValue(payload); err != nil {
+// sendNow encodes the payload and delivers the signal.
+func (j *Journal) sendNow(signal task.Signal, payload any) (duplicate bool, err error) {
+	signal.Payload, err = encodeValue(payload)
+	if err != nil {
 		return false, err
 	}
+
 	j.lock()
 	defer j.mu.Unlock()
-	return j.send(s)
+	return j.send(signal)
 }
 
 // send delivers a signal. The caller holds mu.
-func (j *Journal) send(s task.Signal) (duplicate bool, err error) {
-	s.ID = j.machine.id
-	switch code := j.machine.apply(&s).Items[0].Code; code {
+func (j *Journal) send(signal task.Signal) (duplicate bool, err error) {
+	signal.ID = j.machine.id
+	code := j.machine.apply(&signal).Items[0].Code
+	switch code {
 	case task.OK, task.Existing:
 		return code == task.Existing, nil
 	case task.SignalTooLate, task.NotLive:
@@ -92,6 +107,7 @@ func (j *Journal) send(s task.Signal) (duplicate bool, err error) {
 	}
 }
 
+// encodeValue returns a copy of bytes, nothing for nil, and any other value as JSON.
 func encodeValue(payload any) ([]byte, error) {
 	switch raw := payload.(type) {
 	case nil:
@@ -114,28 +130,32 @@ func (j *Journal) Cancel(grace time.Duration) {
 // cancel implements Cancel. The caller holds mu.
 func (j *Journal) cancel(grace time.Duration) {
 	m := j.machine
-	m.last = m.page()
+	m.last = m.page() // the journal stays readable if the task ends
 	m.apply(&task.Cancel{IDs: []task.ID{m.id}, Grace: grace.Microseconds()})
-	if grace > 0 {
-		j.cancelling = !j.interrupted()
-		if j.cancelling && j.attempt != nil {
-			j.attempt.RequestCancellation()
-		}
-		j.events = append(j.events, event{m.elapsed + grace, func() { j.cancel(0) }})
+	if grace <= 0 {
+		return
 	}
+
+	j.cancelling = !j.interrupted()
+	if j.cancelling && j.attempt != nil {
+		j.attempt.RequestCancellation()
+	}
+	j.events = append(j.events, event{at: m.elapsed + grace, apply: func() { j.cancel(0) }})
 }
 
 // interrupted reports whether a graceful cancellation has been delivered. The caller holds mu.
 func (j *Journal) interrupted() bool {
-	return slices.ContainsFunc(j.machine.page().Entries, func(e task.JournalEntry) bool { return e.Interrupted })
+	return slices.ContainsFunc(j.machine.page().Entries, func(entry task.JournalEntry) bool {
+		return entry.Interrupted
+	})
 }
 
 // Steps returns the entries.
 func (j *Journal) Steps() (steps []client.Step) {
 	m := j.lock()
 	defer j.mu.Unlock()
-	for _, e := range j.viewPage(m.page()).GetEntries() {
-		steps = append(steps, client.StepOf(e))
+	for _, entry := range j.viewPage(m.page()).GetEntries() {
+		steps = append(steps, client.StepOf(entry))
 	}
 	return steps
 }
@@ -146,10 +166,14 @@ func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled
 	steps = j.Steps()
 	m := j.lock()
 	defer j.mu.Unlock()
+
 	completed := outcome.Kind == worker.Completed
 	cancelled = !m.live() || completed && (j.interrupted() || j.machine.delivered)
-	for i, s := range steps {
-		if (completed || cancelled) && s.State == pb.JournalEntry_pending.String() && (s.ChildID == "" || cancelled) {
+
+	// A child stays pending after its parent completes, but not after a cancellation.
+	for i, step := range steps {
+		endsWithTask := cancelled || completed && step.ChildID == ""
+		if endsWithTask && step.State == pb.JournalEntry_pending.String() {
 			steps[i].State = pb.JournalEntry_cancelled.String()
 		}
 	}
@@ -174,50 +198,72 @@ func (j *Journal) Elapsed() time.Duration {
 }
 
 // lease starts an attempt. It returns nil if the task has been cancelled.
-func (j *Journal) lease(t *worker.RawTask, backoff *pb.Backoff, attempt *journal.Journal) *pb.LeasedTask {
+func (j *Journal) lease(
+	raw *worker.RawTask,
+	backoff *pb.Backoff,
+	attempt *journal.Journal,
+) *pb.LeasedTask {
 	m := j.lock()
 	defer j.mu.Unlock()
-	j.taskID, j.attempt = t.ID, attempt
-	j.maxAttempts, j.failures = t.MaxAttempts, t.Attempt-1-t.WorkerDeaths
+
+	j.taskID = raw.ID
+	j.attempt = attempt
+	j.maxAttempts = raw.MaxAttempts
+	j.failures = raw.Attempt - 1 - raw.WorkerDeaths
 	j.resume()
 	if !m.live() {
 		return nil
 	}
+
 	return &pb.LeasedTask{
-		Id: t.ID, Queue: t.Queue, Token: t.Token, TimeoutSeconds: t.Timeout.Seconds(), FeatureLevel: m.FeatureLevel(),
-		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling, MaxAttempts: uint32(max(t.MaxAttempts, 0)), Backoff: backoff,
-		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage), AttemptsLeft: j.attemptsLeft(),
+		Id:              raw.ID,
+		Queue:           raw.Queue,
+		Token:           raw.Token,
+		TimeoutSeconds:  raw.Timeout.Seconds(),
+		FeatureLevel:    m.FeatureLevel(),
+		KeyPrefix:       j.keyPrefix,
+		CancelRequested: j.cancelling,
+		MaxAttempts:     uint32(max(raw.MaxAttempts, 0)),
+		Backoff:         backoff,
+		Journal:         j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
+		AttemptsLeft:    j.attemptsLeft(),
 	}
 }
 
 // attemptsLeft returns how many attempts may still fail. The test chooses the attempt's number and
 // the limit, and the machine decides what is progress. The caller holds mu.
 func (j *Journal) attemptsLeft() *uint32 {
-	switch t, _ := j.machine.Task(j.machine.id); {
-	case j.maxAttempts <= 0:
+	if j.maxAttempts <= 0 {
 		return nil
-	case t.Failures == 0:
+	}
+
+	switch stored, _ := j.machine.Task(j.machine.id); {
+	case stored.Failures == 0:
 		j.forgiven = j.failures
-	case t.AttemptBaseline == 0:
+	case stored.AttemptBaseline == 0:
 		j.forgiven = 0
 	}
-	return new(uint32(max(j.maxAttempts-max(j.failures-j.forgiven, 0), 1)))
+	counted := max(j.failures-j.forgiven, 0)
+	return new(uint32(max(j.maxAttempts-counted, 1)))
 }
 
 // resume ends a suspension, even if the task could not continue yet. The caller holds mu.
 func (j *Journal) resume() {
-	m := j.machine
-	s := j.suspension
-	o := yield
-	if s == nil {
+	suspension := j.suspension
+	if suspension == nil {
 		return
 	}
-	if m.interrupts(s) || m.readyAt(s) <= m.now() {
-		o.Await = s.GetEntries()
-		o.First = s.GetFirst()
-		o.Shielded = s.GetShielded()
+
+	// The machine gets the real suspension only if that ends at once.
+	m := j.machine
+	outcome := yield
+	if m.interrupts(suspension) || m.readyAt(suspension) <= m.now() {
+		outcome.Await = suspension.GetEntries()
+		outcome.First = suspension.GetFirst()
+		outcome.Shielded = suspension.GetShielded()
 	}
-	m.report(o)
+	m.report(outcome)
+
 	j.suspension = nil
 	j.noteDelivery()
 }
@@ -225,7 +271,8 @@ func (j *Journal) resume() {
 // noteDelivery checks whether a graceful cancellation has been delivered. The caller holds mu.
 func (j *Journal) noteDelivery() {
 	if j.cancelling && j.interrupted() {
-		j.cancelling, j.machine.delivered = false, true
+		j.cancelling = false
+		j.machine.delivered = true
 	}
 }
 
@@ -234,23 +281,26 @@ func (j *Journal) noteDelivery() {
 func (j *Journal) finish(outcome worker.Outcome, suspension func() *pb.Suspension) {
 	m := j.lock()
 	defer j.mu.Unlock()
-	used := j.attempt != nil && j.attempt.StartedStep()
+
+	usedSteps := j.attempt != nil && j.attempt.StartedStep()
 	j.noteDelivery()
+
 	switch outcome.Kind {
 	case worker.Suspended:
 		j.suspension = suspension()
 	case worker.Failed:
-		m.report(task.Outcome{Kind: task.OutcomeFail, UsedSteps: used}, &task.Reschedule{ID: m.id, Priority: task.KeepPriority})
+		skipBackoff := &task.Reschedule{ID: m.id, Priority: task.KeepPriority}
+		m.report(task.Outcome{Kind: task.OutcomeFail, UsedSteps: usedSteps}, skipBackoff)
 	case worker.Released:
-		m.report(task.Outcome{Kind: task.OutcomeRelease, UsedSteps: used})
+		m.report(task.Outcome{Kind: task.OutcomeRelease, UsedSteps: usedSteps})
 	}
 }
 
-// schedule adds an event, d after the current time.
-func (j *Journal) schedule(d time.Duration, apply func()) {
+// schedule adds an event that happens after a delay on the simulated clock.
+func (j *Journal) schedule(delay time.Duration, apply func()) {
 	m := j.lock()
 	defer j.mu.Unlock()
-	j.events = append(j.events, event{m.elapsed + d, apply})
+	j.events = append(j.events, event{at: m.elapsed + delay, apply: apply})
 }
 
 // poll applies the events that are due, and reports whether the suspended task can continue. If it
@@ -258,20 +308,25 @@ func (j *Journal) schedule(d time.Duration, apply func()) {
 func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 	m := j.lock()
 	defer j.mu.Unlock()
+
 	slices.SortStableFunc(j.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
-	for next = never; len(j.events) > 0 && j.events[0].at <= m.elapsed; {
+	next = never
+	for len(j.events) > 0 && j.events[0].at <= m.elapsed {
 		first := j.events[0]
-		j.events, next = j.events[1:], m.elapsed // an event may let a child continue
+		j.events = j.events[1:]
+		next = m.elapsed // an event may let a child continue
 		first.apply()
 	}
 	if len(j.events) > 0 {
 		next = min(next, j.events[0].at)
 	}
-	at := m.readyAt(j.suspension)
-	if at != math.MaxInt64 {
-		next = min(next, time.Duration(at-m.start.UnixMicro())*time.Microsecond)
+
+	readyAt := m.readyAt(j.suspension)
+	if readyAt != math.MaxInt64 {
+		next = min(next, time.Duration(readyAt-m.start.UnixMicro())*time.Microsecond)
 	}
-	return at <= m.now() || m.interrupts(j.suspension), next, m.live()
+	ready = readyAt <= m.now() || m.interrupts(j.suspension)
+	return ready, next, m.live()
 }
 
 // skipTo advances the clock.
