@@ -2,7 +2,7 @@
 // function bodies are compiled together and selected at run time; each of the others needs a build of its own.
 //
 //	go run ./test/mutation                      run all mutants
-//	go run ./test/mutation lease disk           run those with "lease" or "disk" in their name
+//	go run ./test/mutation steps disk           run those in the directory steps or disk, or with either word in their name
 //	go run ./test/mutation -test ./test/sim     see which mutants another test catches
 //	go run ./test/mutation -simulate 10m        measure which consensus and lease mutants the simulator's seeds catch
 //	go run ./test/mutation -build               only report mutants that no longer compile
@@ -12,12 +12,12 @@
 // each mutant that simulate.go lists. It prints the CPU time and the violation of each, and fails if fewer than 28 of the 37 are caught.
 // With names, it measures those mutants instead.
 //
-// A mutant is a patch in test/mutation/patches, named NNN-what-it-breaks.patch, with this header:
+// A mutant is a patch in the directory of its subject in test/mutation/patches, named NNN-what-it-breaks.patch, with this header:
 //
 //	Rule: the guarantee that it breaks, in one line
 //	Test: the arguments of `go test` that run the test, separated by spaces
 //
 // To add one, break the rule in the working tree, confirm that the test fails, and run:
 //
-//	(printf 'Rule: …\nTest: ./task -run ^TestX$\n\n'; git diff -U1) >test/mutation/patches/NNN-name.patch
+//	(printf 'Rule: …\nTest: ./task -run ^TestX$\n\n'; git diff -U1) >test/mutation/patches/SUBJECT/NNN-name.patch
 package main

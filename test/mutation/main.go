@@ -50,10 +50,10 @@ func (o options) run(ctx context.Context) error {
 		o.names, least = simulatedMutants(), leastSimulated
 	}
 	mutants = slices.DeleteFunc(mutants, func(m mutant) bool {
-		return len(o.names) > 0 && !slices.ContainsFunc(o.names, func(part string) bool { return strings.Contains(m.name, part) })
+		return len(o.names) > 0 && !slices.ContainsFunc(o.names, m.selectedBy)
 	})
 	if len(mutants) == 0 {
-		return fmt.Errorf("no mutant has %s in its name", strings.Join(o.names, " or "))
+		return fmt.Errorf("no mutant has %s as its directory or in its name", strings.Join(o.names, " or "))
 	}
 	for i := range mutants {
 		if o.test != "" {

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,21 +19,26 @@ type mutant struct {
 	survey bool
 }
 
-// readMutants reads the patches of a directory, in the order of their names.
+// readMutants reads the patches in a directory and below it, in the order of their paths.
 func readMutants(dir string) ([]mutant, error) {
-	paths, err := filepath.Glob(filepath.Join(dir, "*.patch"))
-	if err != nil {
-		return nil, err
-	}
-	mutants := make([]mutant, 0, len(paths))
-	for _, path := range paths {
+	var mutants []mutant
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".patch" {
+			return err
+		}
 		f, err := readMutant(path)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
+			return fmt.Errorf("%s: %w", path, err)
 		}
 		mutants = append(mutants, f)
-	}
-	return mutants, nil
+		return nil
+	})
+	return mutants, err
+}
+
+// selectedBy reports whether an argument is the mutant's directory, or a part of its name.
+func (f mutant) selectedBy(argument string) bool {
+	return argument == filepath.Base(filepath.Dir(f.path)) || strings.Contains(f.name, argument)
 }
 
 // readMutant parses a patch's header, which is the text before the first diff.

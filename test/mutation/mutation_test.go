@@ -82,9 +82,26 @@ func TestMeasurementNeedsEnoughCatches(t *testing.T) {
 	}
 }
 
+func TestDirectorySelectsItsMutants(t *testing.T) {
+	mutants, err := readMutants("patches")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, f := range mutants {
+		if f.selectedBy("erasure") {
+			got = append(got, f.name)
+		}
+	}
+	want, _ := filepath.Glob(filepath.Join("patches", "erasure", "*.patch"))
+	if len(want) == 0 || len(got) != len(want) {
+		t.Errorf("got the mutants %q, want those of %q", got, want)
+	}
+}
+
 func TestSimulatedMutantsExist(t *testing.T) {
 	for _, name := range simulatedMutants() {
-		if found, _ := filepath.Glob(filepath.Join("patches", name+"*")); len(found) != 1 {
+		if found, _ := filepath.Glob(filepath.Join("patches", "*", name+"*")); len(found) != 1 {
 			t.Errorf("got the patches %q for %s, want one", found, name)
 		}
 	}
