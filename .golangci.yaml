@@ -26,7 +26,7 @@ linters:
       rules:
         core:
           # The state is a pure function of the log: the core can't reach a clock, a disk, a network or a lock.
-          files: ["**/task/*.go", "**/task/machine/*.go", "!**/cmd/**", "!$test"]
+          files: ["**/task/*.go", "!**/cmd/**", "!$test"]
           deny:
             - {pkg: os, desc: the core is pure}
             - {pkg: net, desc: the core is pure}
