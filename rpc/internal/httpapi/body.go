@@ -28,29 +28,45 @@ const (
 var (
 	errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
 		"the request body is too large (limit %d bytes): %s", MaxBody, fault.SplitRequest)
-	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large", "the form is too large (limit %d bytes): send the fields as JSON", MaxHeader)
+	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large",
+		"the form is too large (limit %d bytes): send the fields as JSON", MaxHeader)
 )
 
+// sourceOf describes a request's body to package intake. limit is its largest size in bytes.
 func sourceOf(w http.ResponseWriter, r *http.Request, limit int) intake.Body {
-	return intake.Body{Reader: r.Body, Aborter: readAborter{w}, Length: int(r.ContentLength), Limit: limit}
+	return intake.Body{
+		Reader:  r.Body,
+		Aborter: readAborter{w},
+		Length:  int(r.ContentLength),
+		Limit:   limit,
+	}
 }
 
+// readAborter interrupts a blocked read of a request's body, by setting a deadline in the past.
 type readAborter struct{ w http.ResponseWriter }
 
 func (a readAborter) Abort() {
-	_ = http.NewResponseController(a.w).SetReadDeadline(time.Unix(1, 0)) // unsupported only for bodies that are in memory
+	// Deadlines are unsupported only for bodies that are in memory.
+	_ = http.NewResponseController(a.w).SetReadDeadline(time.Unix(1, 0))
 }
 
-// readBody decodes a request's body within the memory budget. decode fills m, and is given no text
-// if the body is blank.
-func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m proto.Message, decode intake.Decoder) error {
-	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), m, decode)
+// readBody decodes a request's body within the memory budget. decode fills the message, and is
+// given no text if the body is blank.
+func readBody(
+	w http.ResponseWriter,
+	r *http.Request,
+	memory *intake.Request,
+	into proto.Message,
+	decode intake.Decoder,
+) error {
+	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), into, decode)
 	if errors.Is(err, io.EOF) {
 		err = decode(nil, nil)
 	}
 	if err == nil {
 		return nil
 	}
+
 	memory.Release()
 	if errors.Is(err, intake.ErrOverloaded) {
 		drain(w, r, MaxBody)
@@ -66,6 +82,7 @@ func labelEmptyObjectAsJSON(r *http.Request) {
 	if r.ContentLength < 2 || r.ContentLength > 8 {
 		return
 	}
+
 	body, err := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	if err == nil && string(bytes.TrimSpace(body)) == "{}" {
@@ -75,10 +92,20 @@ func labelEmptyObjectAsJSON(r *http.Request) {
 
 // readJSON decodes the body of a route that has no protobuf message. A blank body leaves into
 // unchanged.
-func (s *Server) readJSON(w http.ResponseWriter, r *http.Request, limit int, authenticated bool, into any) error {
+func (s *Server) readJSON(
+	w http.ResponseWriter,
+	r *http.Request,
+	limit int,
+	authenticated bool,
+	into any,
+) error {
 	memory := s.cfg.Budget.NewRequest()
 	defer memory.Release()
-	err := memory.ReadText(r.Context(), sourceOf(w, r, limit), authenticated, func(text []byte) error { return decodeStrict(text, into) })
+
+	source := sourceOf(w, r, limit)
+	err := memory.ReadText(r.Context(), source, authenticated, func(text []byte) error {
+		return decodeStrict(text, into)
+	})
 	if err == nil || errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -98,12 +125,15 @@ func decodeStrict(text []byte, into any) error {
 	return nil
 }
 
+// bodyError converts an error from reading or decoding a body to the error that the client receives.
 func bodyError(r *http.Request, err error) error {
-	if own := (*fault.Error)(nil); errors.As(err, &own) {
+	if _, ok := errors.AsType[*fault.Error](err); ok {
 		return err
 	}
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return fault.Invalid("invalid request body: Content-Encoding %q is not supported: send uncompressed JSON", message.Clip(encoding))
+		return fault.Invalid(
+			"invalid request body: Content-Encoding %q is not supported: send uncompressed JSON",
+			message.Clip(encoding))
 	}
 	return fault.Invalid("invalid request body: %s", strings.TrimPrefix(err.Error(), "json: "))
 }
@@ -114,9 +144,12 @@ func drain(w http.ResponseWriter, r *http.Request, limit int64) {
 	if r.ContentLength == 0 {
 		return
 	}
-	if http.NewResponseController(w).SetReadDeadline(time.Now().Add(drainTimeout)) == nil {
-		_, _ = io.CopyN(io.Discard, r.Body, limit) // net/http closes the connection if anything is left
+
+	deadline := time.Now().Add(drainTimeout)
+	if err := http.NewResponseController(w).SetReadDeadline(deadline); err != nil {
+		return
 	}
+	_, _ = io.CopyN(io.Discard, r.Body, limit) // net/http closes the connection if anything is left
 }
 
 // drainUnlessExpecting is drain, except for a client that waits for permission to send, and
@@ -147,10 +180,11 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 // refuses requests.
 func (s *Server) checkCluster(r *http.Request) error {
 	err := s.cfg.CheckCluster("")
-	if err != nil {
-		if route, _, _ := match(r.Method, r.URL.Path); route != nil {
-			return s.cfg.CheckCluster(route.method)
-		}
+	if err == nil {
+		return nil
+	}
+	if route, _, _ := match(r.Method, r.URL.Path); route != nil {
+		return s.cfg.CheckCluster(route.method)
 	}
 	return err
 }

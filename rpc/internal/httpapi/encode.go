@@ -23,14 +23,25 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// encoder writes a response as protojson does with UseProtoNames and EmitDefaultValues, except that
-// it replaces invalid UTF-8 and can embed JSON verbatim. It reads the generated structs directly,
-// because protojson would take over a third of the server's CPU time per task. It supports only the
-// types that responses use. TestEncodeEqualsProtoJSON keeps the two encodings equal.
+// This file encodes responses as JSON. The output is that of protojson with UseProtoNames and
+// EmitDefaultValues, with two differences:
+//
+//   - Invalid UTF-8 is replaced instead of causing an error.
+//   - Some responses embed a payload or result verbatim, if it is JSON (see embedded).
+//
+// protojson would take over a third of the server's CPU time per task, so the encoder reads the
+// generated structs directly. It supports only the types that responses use.
+// TestEncodeEqualsProtoJSON keeps the two encodings equal.
+//
+// The file proceeds from the whole to its parts: value selects a method by type, and the methods
+// for messages, lists and maps call value for each element. They write a comma after every element,
+// and end removes the last one.
+
+// encoder accumulates the JSON text of one response. An error does not stop it.
 type encoder struct {
 	text   []byte
-	embeds bool // whether payload_json and result_json are filled in
-	err    error
+	embeds bool  // whether fields such as payload_json and result_json are filled in
+	err    error // all errors so far
 }
 
 // encode appends a response to buffer. It does not modify the response.
@@ -40,66 +51,30 @@ func encode(buffer []byte, response proto.Message) ([]byte, error) {
 	case *pb.LeaseResponse, *pb.GetTaskResponse, *pb.WaitTaskResponse:
 		e.embeds = true
 	}
+
 	e.value(reflect.ValueOf(response))
 	return e.text, e.err
 }
 
-// structField is a field of a generated struct.
-type structField struct {
-	index    int
-	key      string // the quoted name and a colon
-	optional bool   // whether nil means that the field is not set
-	verbatim bool   // whether it is the JSON form of a bytes field
-}
-
-var structFields sync.Map // from reflect.Type to []structField
-
-func fieldsOf(t reflect.Type) []structField {
-	if cached, ok := structFields.Load(t); ok {
-		return cached.([]structField)
-	}
-	var fields []structField
-	for i := range t.NumField() {
-		f := t.Field(i)
-		if !f.IsExported() {
-			continue
-		}
-		tag, kind := f.Tag.Get("protobuf"), f.Type.Kind()
-		_, rest, _ := strings.Cut(tag, ",name=")
-		name, _, _ := strings.Cut(rest, ",")
-		fields = append(fields, structField{
-			index: i, key: `"` + name + `":`, verbatim: f.Type == reflect.TypeFor[*structpb.Value](),
-			optional: kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice && strings.HasSuffix(tag, ",oneof"),
-		})
-	}
-	structFields.Store(t, fields)
-	return fields
-}
-
-func (e *encoder) raw(text string) { e.text = append(e.text, text...) }
-
-// end closes an object or a list, in which every element is followed by a comma.
-func (e *encoder) end(bracket byte) {
-	if last := len(e.text) - 1; e.text[last] == ',' {
-		e.text = e.text[:last]
-	}
-	e.text = append(e.text, bracket)
-}
-
+// value writes a value of any supported type. As in protojson, 64-bit integers are quoted.
 func (e *encoder) value(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
 		e.string(v.String())
 	case reflect.Bool:
 		e.text = strconv.AppendBool(e.text, v.Bool())
-	case reflect.Uint32:
-		e.text = strconv.AppendUint(e.text, v.Uint(), 10)
-	case reflect.Uint64:
-		e.text = append(strconv.AppendUint(append(e.text, '"'), v.Uint(), 10), '"')
-	case reflect.Int64:
-		e.text = append(strconv.AppendInt(append(e.text, '"'), v.Int(), 10), '"')
 	case reflect.Int32:
 		e.int32(v)
+	case reflect.Uint32:
+		e.text = strconv.AppendUint(e.text, v.Uint(), 10)
+	case reflect.Int64:
+		e.raw(`"`)
+		e.text = strconv.AppendInt(e.text, v.Int(), 10)
+		e.raw(`"`)
+	case reflect.Uint64:
+		e.raw(`"`)
+		e.text = strconv.AppendUint(e.text, v.Uint(), 10)
+		e.raw(`"`)
 	case reflect.Float32, reflect.Float64:
 		e.float(v)
 	case reflect.Slice:
@@ -113,14 +88,17 @@ func (e *encoder) value(v reflect.Value) {
 
 // pointer writes a message or an optional scalar.
 func (e *encoder) pointer(v reflect.Value) {
-	if v.IsNil() { // an element of a list, or the whole response
+	// members omits unset fields, so nil is an element of a list or map, or the whole response. It is
+	// written as an empty message.
+	if v.IsNil() {
 		v = reflect.New(v.Type().Elem())
 	}
-	switch m := v.Interface().(type) {
+
+	switch target := v.Interface().(type) {
 	case *timestamppb.Timestamp:
-		e.time(m)
+		e.time(target)
 	case *structpb.Value:
-		e.encoded(protojson.Marshal(m))
+		e.encoded(protojson.Marshal(target))
 	case proto.Message:
 		e.raw("{")
 		e.members(v)
@@ -130,52 +108,70 @@ func (e *encoder) pointer(v reflect.Value) {
 	}
 }
 
-// members writes the fields of the struct that v points to.
+// members writes the fields of the generated struct that v points to, without braces.
 func (e *encoder) members(v reflect.Value) {
 	holder := v.Elem()
-	for _, f := range fieldsOf(holder.Type()) {
-		switch field := holder.Field(f.index); {
-		case f.verbatim && e.embeds:
-			// A protobuf Value would lose the order of keys and the precision of long numbers.
-			if data := embedded(v.Interface(), f.key); message.IsPortableJSON(data) {
-				e.raw(f.key)
-				e.text = append(append(e.text, data...), ',')
-			}
-		case f.optional && field.IsNil():
-		case field.Kind() == reflect.Interface: // a oneof, which wraps the field that is set in a struct
-			e.members(field.Elem())
+	for _, field := range fieldsOf(holder.Type()) {
+		value := holder.Field(field.index)
+		switch {
+		case field.verbatim && e.embeds:
+			e.embed(v.Interface(), field.key)
+		case field.optional && value.IsNil():
+		// An unset field is omitted.
+		case value.Kind() == reflect.Interface:
+			// A oneof points to a wrapper struct, whose only field is the one that is set.
+			e.members(value.Elem())
 		default:
-			e.raw(f.key)
-			e.value(field)
+			e.raw(field.key)
+			e.value(value)
 			e.raw(",")
 		}
 	}
 }
 
-// embedded returns the bytes that the JSON field of m with the given key shows.
-func embedded(m any, key string) []byte {
-	if wait, ok := m.(*pb.WaitTaskResponse); ok && key == `"checkpoint_json":` {
+// embed writes a field such as payload_json by copying the bytes that it shows. Converting them to
+// a protobuf Value would lose the order of keys and the precision of long numbers. The field is
+// omitted unless the bytes are portable JSON.
+func (e *encoder) embed(holder any, key string) {
+	data := embedded(holder, key)
+	if !message.IsPortableJSON(data) {
+		return
+	}
+	e.raw(key)
+	e.text = append(e.text, data...)
+	e.raw(",")
+}
+
+// embedded returns the bytes that a message shows in its JSON field with the given key, or nil if
+// it has none.
+func embedded(holder any, key string) []byte {
+	if wait, ok := holder.(*pb.WaitTaskResponse); ok && key == `"checkpoint_json":` {
 		return wait.GetCheckpoint().GetValue()
 	}
-	switch m := m.(type) {
+
+	switch holder := holder.(type) {
 	case *pb.LeasedTask:
-		return m.GetPayload()
+		return holder.GetPayload()
 	case *pb.ParentOutcome:
-		return m.GetResult()
-	case interface{ GetTask() *pb.Task }:
+		return holder.GetResult()
+	case interface{ GetTask() *pb.Task }: // GetTaskResponse and WaitTaskResponse
 		if key == `"result_json":` {
-			return m.GetTask().GetResult()
+			return holder.GetTask().GetResult()
 		}
-		return m.GetTask().GetPayload()
+		return holder.GetTask().GetPayload()
 	}
 	return nil
 }
 
+// list writes a slice: a bytes field as a string in base64, and a repeated field as an array.
 func (e *encoder) list(v reflect.Value) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
-		e.text = append(base64.StdEncoding.AppendEncode(append(e.text, '"'), v.Bytes()), '"')
+		e.raw(`"`)
+		e.text = base64.StdEncoding.AppendEncode(e.text, v.Bytes())
+		e.raw(`"`)
 		return
 	}
+
 	e.raw("[")
 	for i := range v.Len() {
 		e.value(v.Index(i))
@@ -187,7 +183,10 @@ func (e *encoder) list(v reflect.Value) {
 // pairs writes a map in the order of its keys, which are strings throughout the API.
 func (e *encoder) pairs(v reflect.Value) {
 	keys := v.MapKeys()
-	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(keys, func(a, b reflect.Value) int {
+		return strings.Compare(a.String(), b.String())
+	})
+
 	e.raw("{")
 	for _, key := range keys {
 		e.value(key)
@@ -209,47 +208,143 @@ func (e *encoder) int32(v reflect.Value) {
 	e.text = strconv.AppendInt(e.text, v.Int(), 10)
 }
 
+// float writes a number, or a string for the values that JSON has no number for.
 func (e *encoder) float(v reflect.Value) {
-	switch size := math.Abs(v.Float()); {
-	case math.IsNaN(size):
+	number := v.Float()
+	magnitude := math.Abs(number)
+	needsExponent := (magnitude != 0 && magnitude < 1e-6) || magnitude >= 1e21
+
+	switch {
+	case math.IsNaN(number):
 		e.raw(`"NaN"`)
-	case math.IsInf(v.Float(), 1):
+	case math.IsInf(number, 1):
 		e.raw(`"Infinity"`)
-	case math.IsInf(v.Float(), -1):
+	case math.IsInf(number, -1):
 		e.raw(`"-Infinity"`)
-	case size != 0 && size < 1e-6 || size >= 1e21: // written with an exponent
+	case needsExponent:
+		// encoding/json writes exponents as protojson does: 1e-7, where strconv has 1e-07.
 		e.encoded(json.Marshal(v.Interface()))
 	default:
-		e.text = strconv.AppendFloat(e.text, v.Float(), 'f', -1, v.Type().Bits())
+		e.text = strconv.AppendFloat(e.text, number, 'f', -1, v.Type().Bits())
 	}
 }
 
-// time writes 0, 3, 6 or 9 fractional digits.
-func (e *encoder) time(t *timestamppb.Timestamp) {
-	e.encoded(nil, t.CheckValid())
-	e.text = t.AsTime().AppendFormat(append(e.text, '"'), time.RFC3339Nano)
+// time writes a timestamp in RFC 3339 format, in UTC and with 0, 3, 6 or 9 fractional digits.
+func (e *encoder) time(timestamp *timestamppb.Timestamp) {
+	e.err = errors.Join(e.err, timestamp.CheckValid())
+
+	e.raw(`"`)
+	e.text = timestamp.AsTime().AppendFormat(e.text, time.RFC3339Nano)
+
+	// The layout drops all trailing zeros of the fraction, so some are put back before the Z.
 	e.text = e.text[:len(e.text)-len("Z")]
-	digits := 9
-	for n := t.GetNanos(); digits > 0 && n%10 == 0; n /= 10 {
-		digits--
-	}
-	e.raw("00"[:(3-digits%3)%3])
+	e.raw(fractionPadding(timestamp.GetNanos()))
 	e.raw(`Z"`)
 }
 
-func (e *encoder) string(s string) {
-	plain := true
-	for i := 0; i < len(s) && plain; i++ {
-		plain = s[i] >= ' ' && s[i] != '"' && s[i] != '\\'
+// fractionPadding returns the zeros that extend the significant digits of a fraction of a second to
+// a multiple of three.
+func fractionPadding(nanos int32) string {
+	digits := 9
+	for digits > 0 && nanos%10 == 0 {
+		nanos /= 10
+		digits--
 	}
-	if plain && utf8.ValidString(s) {
-		e.text = append(append(append(e.text, '"'), s...), '"')
-		return
+
+	switch digits % 3 {
+	case 1:
+		return "00"
+	case 2:
+		return "0"
 	}
-	// Unlike encoding/json, protojson does not escape HTML.
-	e.encoded(protojson.Marshal(structpb.NewStringValue(strings.ToValidUTF8(s, string(utf8.RuneError)))))
+	return ""
 }
 
+// string writes a quoted string. It replaces invalid UTF-8.
+func (e *encoder) string(text string) {
+	if !needsEscaping(text) && utf8.ValidString(text) {
+		e.raw(`"`)
+		e.raw(text)
+		e.raw(`"`)
+		return
+	}
+
+	// encoding/json cannot do the escaping, because it also escapes HTML and protojson does not.
+	valid := strings.ToValidUTF8(text, string(utf8.RuneError))
+	e.encoded(protojson.Marshal(structpb.NewStringValue(valid)))
+}
+
+// needsEscaping reports whether text has a character that a JSON string cannot contain literally.
+func needsEscaping(text string) bool {
+	for i := range len(text) {
+		if c := text[i]; c < ' ' || c == '"' || c == '\\' {
+			return true
+		}
+	}
+	return false
+}
+
+// raw writes text without quoting or escaping it.
+func (e *encoder) raw(text string) { e.text = append(e.text, text...) }
+
+// encoded writes the output of another JSON encoder, and records its error.
 func (e *encoder) encoded(text []byte, err error) {
-	e.text, e.err = append(e.text, text...), errors.Join(e.err, err)
+	e.text = append(e.text, text...)
+	e.err = errors.Join(e.err, err)
+}
+
+// end closes an object or an array, and removes the comma after its last element.
+func (e *encoder) end(bracket byte) {
+	if last := len(e.text) - 1; e.text[last] == ',' {
+		e.text = e.text[:last]
+	}
+	e.text = append(e.text, bracket)
+}
+
+// structField describes how to encode a field of a generated struct.
+type structField struct {
+	index    int    // position in the struct
+	key      string // the quoted name and a colon; unused for a oneof
+	optional bool   // whether nil means that the field is not set
+	verbatim bool   // whether it is the JSON form of a bytes field
+}
+
+// structFields caches the results of fieldsOf. It maps a reflect.Type to a []structField.
+var structFields sync.Map
+
+// fieldsOf returns the protobuf fields of a generated struct, in the order of their declaration.
+func fieldsOf(structType reflect.Type) []structField {
+	if cached, ok := structFields.Load(structType); ok {
+		return cached.([]structField)
+	}
+
+	var fields []structField
+	for i := range structType.NumField() {
+		if field := structType.Field(i); field.IsExported() {
+			fields = append(fields, describeField(i, field))
+		}
+	}
+	structFields.Store(structType, fields)
+	return fields
+}
+
+// describeField reads the type and the tag of a generated field. A tag has this form:
+//
+//	protobuf:"bytes,4,opt,name=payload_json,json=payloadJson,proto3"
+func describeField(index int, field reflect.StructField) structField {
+	tag := field.Tag.Get("protobuf")
+	_, fromName, _ := strings.Cut(tag, ",name=")
+	name, _, _ := strings.Cut(fromName, ",")
+
+	// Messages and optional scalars are pointers, and a oneof is an interface. An optional bytes
+	// field is a plain slice, which only its tag distinguishes from one that is always written.
+	kind := field.Type.Kind()
+	optionalBytes := kind == reflect.Slice && strings.HasSuffix(tag, ",oneof")
+
+	return structField{
+		index:    index,
+		key:      `"` + name + `":`,
+		optional: kind == reflect.Pointer || kind == reflect.Interface || optionalBytes,
+		verbatim: field.Type == reflect.TypeFor[*structpb.Value](),
+	}
 }

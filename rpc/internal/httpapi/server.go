@@ -39,30 +39,41 @@ type Node interface {
 // Config configures a Server. Fields without a comment are those of rpc.Config.
 type Config struct {
 	Node Node
+
 	// Guard authenticates callers, and authorizes the routes that have no gRPC method.
 	Guard *access.Guard
+
 	// Dial connects to the gRPC server in this process.
 	Dial func(context.Context) (net.Conn, error)
+
 	// Direct serves a short request without the connection. The context has the request's incoming
 	// metadata.
 	Direct func(ctx context.Context, method string, request proto.Message) (proto.Message, error)
+
 	// LongRequests limits streams and waiting requests. LongPerConn of them share one connection from
 	// Dial.
 	LongRequests, LongPerConn int
+
 	// Retired reports whether the member is about to stop.
 	Retired func() bool
+
 	// CheckCluster refuses a gRPC method if the server may have started a second cluster by accident.
 	// Some methods are exempt, but the empty name is not.
 	CheckCluster func(method string) error
+
 	// Within derives a context that is cancelled when the member stops.
 	Within func(context.Context) (context.Context, func())
+
 	// LiveStreams counts the open streams of POST /v1/live.
 	LiveStreams prometheus.Gauge
+
 	// Budget limits the memory of request bodies.
 	Budget *intake.Budget
+
 	// RequiresCredentials is set if every client needs a token or a certificate, and Loopback if the
 	// port is on a loopback address.
 	RequiresCredentials, Loopback bool
+
 	// OwnHosts are the server's configured addresses, and AllowedHosts those of its proxies.
 	OwnHosts     []string
 	AllowedHosts Hosts
@@ -92,8 +103,13 @@ type Server struct {
 
 // New returns a server. Close must be called.
 func New(cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg, followers: slots.New(MaxLiveStreams), ignored: ignoredLog{logger: cfg.Logger}}
+	s := &Server{
+		cfg:       cfg,
+		followers: slots.New(MaxLiveStreams),
+		ignored:   ignoredLog{logger: cfg.Logger},
+	}
 	s.live = live.New(s.callAPI)
+
 	var err error
 	if s.gateway, err = s.dialGateway(); err != nil {
 		return nil, err
@@ -103,7 +119,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 // Serve accepts connections until Shutdown, and then returns http.ErrServerClosed.
-func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
+func (s *Server) Serve(listener net.Listener) error { return s.http.Serve(listener) }
 
 // Shutdown stops serving. Requests in progress may finish until the deadline of ctx.
 func (s *Server) Shutdown(ctx context.Context) error {
@@ -127,8 +143,10 @@ func (s *Server) newHTTP() *http.Server {
 	mux.Handle("GET /v1/events", s.authenticated(http.HandlerFunc(s.serveEvents)))
 	mux.HandleFunc("POST /v1/live", s.serveLive)
 	s.serveSignIn(mux)
+
 	mux.HandleFunc("GET /healthz", s.alive)
 	mux.HandleFunc("GET /readyz", s.ready)
+
 	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		write(w, gateway.OpenAPI)
@@ -137,8 +155,11 @@ func (s *Server) newHTTP() *http.Server {
 		w.Header().Set("Content-Type", "application/json")
 		write(w, gateway.OpenAPI3())
 	})
+
 	if s.cfg.Gatherer != nil {
-		mux.Handle("GET /metrics", s.guarded(access.Observe, promhttp.HandlerFor(s.cfg.Gatherer, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 30 * time.Second})))
+		options := promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 30 * time.Second}
+		metrics := promhttp.HandlerFor(s.cfg.Gatherer, options)
+		mux.Handle("GET /metrics", s.guarded(access.Observe, metrics))
 	}
 	if s.cfg.Pprof {
 		mux.Handle("/debug/pprof/", s.guarded(access.Administer, http.HandlerFunc(serveProfiles)))
@@ -147,12 +168,22 @@ func (s *Server) newHTTP() *http.Server {
 		mux.Handle("GET /{$}", s.cfg.Dashboard)
 		mux.Handle("GET /dashboard/", s.cfg.Dashboard)
 	}
+
 	mux.HandleFunc("/", noSuchPath)
 	s.routes = mux
+
+	// A request passes through these wrappers from the last to the first.
+	handler := s.fromBrowsers(mux)
+	handler = s.checkHosts(handler)
+	handler = s.requireCertificate(handler)
+	handler = s.closeWhenRetired(handler)
+	handler = echo(handler)
+
+	// ReadTimeout also ends long polls, so it must exceed their limit of one minute.
 	return &http.Server{
-		Handler:           echo(s.closeWhenRetired(s.requireCertificate(s.checkHosts(s.fromBrowsers(mux))))),
+		Handler:           handler,
 		ReadHeaderTimeout: 10 * time.Second,
-		ReadTimeout:       90 * time.Second, // also ends long polls, so it must exceed their limit of one minute
+		ReadTimeout:       90 * time.Second,
 		WriteTimeout:      2 * time.Minute,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    MaxHeader,
@@ -171,8 +202,10 @@ func serveProfiles(w http.ResponseWriter, r *http.Request) {
 // member that was removed because it did not respond, but it would undo the removal of a working
 // one.
 func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
-	if n, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool }); ok && n.RemovedWhileUnresponsive() {
-		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster while it did not respond: restart it to rejoin")
+	node, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool })
+	if ok && node.RemovedWhileUnresponsive() {
+		writeText(w, http.StatusServiceUnavailable,
+			"this member was removed from the cluster while it did not respond: restart it to rejoin")
 		return
 	}
 	writeText(w, http.StatusOK, "ok")
@@ -182,22 +215,26 @@ func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 // behind it. A lack of disk space or memory does not make it unready, because requests go to the
 // leader anyway and outcomes are still accepted.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
-	st := s.cfg.Node.Status()
-	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
+	status := s.cfg.Node.Status()
+	lag := status.CommitIndex - min(status.AppliedIndex, status.CommitIndex)
+
+	switch {
 	case s.cfg.Retired():
 		writeText(w, http.StatusServiceUnavailable, "this member is stopping")
 	case s.cfg.CheckCluster("") != nil:
-		writeText(w, http.StatusServiceUnavailable, "this server has bootstrapped a new cluster, but members of another cluster keep dialing it")
-	case st.Removed:
+		writeText(w, http.StatusServiceUnavailable,
+			"this server has bootstrapped a new cluster, but members of another cluster keep dialing it")
+	case status.Removed:
 		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster")
-	case st.LeaderID == "":
+	case status.LeaderID == "":
 		writeText(w, http.StatusServiceUnavailable, "no leader is known")
 	case lag > s.cfg.MaxLag:
 		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("%d log entries behind", lag))
-	case !st.Follows:
-		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("this member has been behind the leader for %.0f s", st.Behind.Seconds()))
-	case st.Degraded != "":
-		writeText(w, http.StatusOK, "ready, but "+st.Degraded)
+	case !status.Follows:
+		writeText(w, http.StatusServiceUnavailable,
+			fmt.Sprintf("this member has been behind the leader for %.0f s", status.Behind.Seconds()))
+	case status.Degraded != "":
+		writeText(w, http.StatusOK, "ready, but "+status.Degraded)
 	default:
 		writeText(w, http.StatusOK, "ready")
 	}
@@ -213,9 +250,9 @@ func writeText(w http.ResponseWriter, code int, text string) {
 func write(w http.ResponseWriter, body []byte) { _, _ = w.Write(body) }
 
 // guarded restricts a route without a gRPC method to callers who have the action on all queues.
-func (s *Server) guarded(a access.Action, next http.Handler) http.Handler {
+func (s *Server) guarded(action access.Action, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.cfg.Guard.Request(r, a); err != nil {
+		if err := s.cfg.Guard.Request(r, action); err != nil {
 			refuse(w, fault.Status(err).Err())
 			return
 		}
@@ -241,9 +278,15 @@ func (s *Server) requireCertificate(next http.Handler) http.Handler {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		shown := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
-		if !shown && !isProbe(r) && (r.TLS != nil || !s.cfg.Security.Plaintext) {
-			writeError(w, http.StatusUnauthorized, ErrorBody{Code: 16, Status: "UNAUTHENTICATED", Reason: "no_certificate", Message: "this server requires a client certificate"})
+		hasCertificate := r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+		allowedPlaintext := r.TLS == nil && s.cfg.Security.Plaintext
+		if !hasCertificate && !isProbe(r) && !allowedPlaintext {
+			writeError(w, http.StatusUnauthorized, ErrorBody{
+				Code:    16,
+				Status:  "UNAUTHENTICATED",
+				Reason:  "no_certificate",
+				Message: "this server requires a client certificate",
+			})
 			return
 		}
 		next.ServeHTTP(w, r)

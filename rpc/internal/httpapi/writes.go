@@ -30,12 +30,15 @@ import (
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
-	parameter string
+	parameter string // the value of the route's field in the path
 	request   protoreflect.Message
 	ignored   func(name string) // called for each name that is ignored
 
-	query url.Values    // the parameters of the query and of a form that are not ignored
-	zeros map[slot]bool // the fields that the body sets to their default, which a message cannot tell from unset fields
+	// query has the parameters of the query and of a form that are not ignored.
+	query url.Values
+	// zeros has the fields that the body sets to their default, which a message cannot tell from
+	// unset fields.
+	zeros map[slot]bool
 }
 
 // A slot is a field of one message.
@@ -49,6 +52,7 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 	if err := d.addParameters(d.http.URL.RawQuery, d.route.declaresQuery()); err != nil {
 		return err
 	}
+
 	switch text := bytes.TrimSpace(body); {
 	case len(text) == 0:
 	case d.route.body:
@@ -58,13 +62,15 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 		if len(text) > MaxHeader {
 			return errFormTooLarge
 		}
-		err = d.addParameters(string(text), d.route.declaresQuery() && d.http.Method == http.MethodPost)
+		strict := d.route.declaresQuery() && d.http.Method == http.MethodPost
+		err = d.addParameters(string(text), strict)
 	default:
 		err = d.readJSON(body, limit)
 	}
 	if err != nil {
 		return err
 	}
+
 	if err := d.setQuery(); err != nil {
 		return fault.Invalid("%v", err)
 	}
@@ -79,6 +85,7 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 	if text == "" {
 		return nil
 	}
+
 	values, err := url.ParseQuery(text)
 	if err != nil { // the pair that was skipped may be an option
 		return fault.Invalid("invalid query: %v", err)
@@ -86,14 +93,18 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 	if d.query == nil {
 		d.query = url.Values{}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		switch name := firstName(key); {
 		case queryPath(d.request.Descriptor(), name) == nil && isFieldName(name):
-			return fault.Invalid("unknown field %q in the query: %s", message.Clip(key), adviceFor(d.request.Descriptor(), name))
+			return fault.Invalid("unknown field %q in the query: %s",
+				message.Clip(key), adviceFor(d.request.Descriptor(), name))
 		case strict || isFieldName(name):
 			d.query[key] = append(d.query[key], values[key]...)
 		case d.route.destructive && strings.Join(values[key], "") != "":
-			return fault.Invalid("unknown field %q in the query: ignoring it could change more than you intend", message.Clip(key))
+			return fault.Invalid(
+				"unknown field %q in the query: ignoring it could change more than you intend",
+				message.Clip(key))
 		default:
 			d.ignored(key)
 		}
@@ -101,6 +112,8 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 	return nil
 }
 
+// readJSON decodes a JSON body into the request. It records in d.zeros which of the query's fields
+// the body sets to their default, so that setQuery can detect a conflict.
 func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 	reader := fields.Reader{EmptyLists: true, IgnoreOnlyEmpty: d.route.destructive}
 	if !d.route.body {
@@ -112,6 +125,7 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 			return true
 		}
 	}
+
 	if len(d.query) > 0 {
 		inQuery := map[protoreflect.FieldDescriptor]bool{} // keeps d.zeros small in a large batch
 		for key := range d.query {
@@ -119,6 +133,7 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 				inQuery[field] = true
 			}
 		}
+
 		d.zeros = map[slot]bool{}
 		reader.OnZero = func(m protoreflect.Message, field protoreflect.FieldDescriptor) {
 			if inQuery[field] {
@@ -134,6 +149,7 @@ func (d *writeDecoder) setQuery() error {
 	if len(d.query) == 0 {
 		return nil
 	}
+
 	parsed := d.request.New()
 	paths, err := parseQuery(parsed.Interface(), d.query, nil)
 	if err != nil {
@@ -142,17 +158,22 @@ func (d *writeDecoder) setQuery() error {
 	if field := fields.OddText(parsed.Interface()); field != "" {
 		return fmt.Errorf("%s isn't valid UTF-8", field)
 	}
+
 	for _, path := range paths {
 		from := parsed
 		to := d.request
-		name := ""
+		prefix := ""
 		for _, holder := range path[:len(path)-1] {
 			from = from.Get(holder).Message()
 			to = to.Mutable(holder).Message()
-			name += string(holder.Name()) + "."
+			prefix += string(holder.Name()) + "."
 		}
-		if field := path[len(path)-1]; !d.copyField(from, to, field) {
-			return fmt.Errorf("%s%s has different values in the query and the body: send it once", name, field.Name())
+
+		field := path[len(path)-1]
+		agrees := d.copyField(from, to, field)
+		if !agrees {
+			return fmt.Errorf("%s%s has different values in the query and the body: send it once",
+				prefix, field.Name())
 		}
 	}
 	return nil
@@ -160,7 +181,10 @@ func (d *writeDecoder) setQuery() error {
 
 // copyField copies a field, or the entries of a map. It reports false if the body has given another
 // value or another alternative.
-func (d *writeDecoder) copyField(from, to protoreflect.Message, field protoreflect.FieldDescriptor) (agrees bool) {
+func (d *writeDecoder) copyField(
+	from, to protoreflect.Message,
+	field protoreflect.FieldDescriptor,
+) (agrees bool) {
 	value := from.Get(field)
 	if field.IsMap() {
 		entries := to.Mutable(field).Map()
@@ -172,7 +196,9 @@ func (d *writeDecoder) copyField(from, to protoreflect.Message, field protorefle
 		})
 		return agrees
 	}
-	if one := field.ContainingOneof(); one != nil && cmp.Or(to.WhichOneof(one), field) != field {
+
+	oneof := field.ContainingOneof()
+	if oneof != nil && cmp.Or(to.WhichOneof(oneof), field) != field {
 		return false
 	}
 	if to.Has(field) || d.zeros[slot{to.Interface(), field}] {
@@ -193,12 +219,14 @@ func (d *writeDecoder) setParameter() error {
 	if field == nil || !d.request.Has(field) || stored.GetRevision() != 0 {
 		return d.route.setParameter(d.request, d.parameter)
 	}
+
 	inPath := d.request.New()
 	if err := d.route.setParameter(inPath, d.parameter); err != nil {
 		return err
 	}
 	if !inPath.Get(field).Equal(d.request.Get(field)) {
-		return fmt.Errorf("%s is %q in the path, but has a different value in the query or the body: send it once",
+		return fmt.Errorf(
+			"%s is %q in the path, but has a different value in the query or the body: send it once",
 			field.Name(), message.Clip(d.parameter))
 	}
 	return nil
