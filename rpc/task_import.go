@@ -14,6 +14,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file serves ImportTasks, which adds tasks that were exported from this cluster or another.
+//
+// An imported task keeps its ID if it can. Otherwise it is moved to another ID (task_import_id.go),
+// and the references to it are translated, including those in journals (task_import_journal.go).
+// These decisions need the history of finished tasks, so they are made before the proposal:
+//
+//  1. newImport validates the request, and orders its tasks so that parents come first.
+//  2. prepare builds the command for one part from a view of the state.
+//  3. importPart proposes the command. If the state machine finds that the view is out of date, it
+//     returns task.ResolveAgain, and the part is prepared again.
+//  4. fillResults converts the results, and retryCollisions repeats the import of the tasks whose
+//     IDs were taken in the meantime.
+//
+// A part is a list of indexes into the request's tasks. In the functions that take one, indexes[i],
+// the command's Tasks[i] and the result's Items[i] all refer to the same task.
+
 // maxImportRounds limits how often a part of an import is proposed when the state changes after it
 // was prepared, usually because of concurrent imports.
 const maxImportRounds = 32
@@ -21,7 +37,10 @@ const maxImportRounds = 32
 // ImportTasks imports exported tasks. It sorts them by ID, so that parents precede their children,
 // and splits them into individually idempotent parts. The parts are proposed sequentially, because
 // preparing each depends on the result of the previous one.
-func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksRequest) (*pb.ImportTasksResponse, error) {
+func (s *taskService) ImportTasks(
+	ctx context.Context,
+	req *pb.ImportTasksRequest,
+) (*pb.ImportTasksResponse, error) {
 	call, err := s.newImport(req)
 	if err != nil {
 		return nil, err
@@ -29,106 +48,161 @@ func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksReques
 	if err := s.advanceTimeFor(ctx, call); err != nil {
 		return nil, err
 	}
-	for part, rest := 0, call.order; len(rest) > 0; part++ {
-		n := call.nextPart(rest)
-		if err := s.importPart(ctx, call, part, rest[:n]); err != nil {
+
+	rest := call.order
+	for part := 0; len(rest) > 0; part++ {
+		count := call.nextPart(rest)
+		if err := s.importPart(ctx, call, part, rest[:count]); err != nil {
 			return nil, err
 		}
-		rest = rest[n:]
+		rest = rest[count:]
 	}
 	return &pb.ImportTasksResponse{Results: call.results}, nil
 }
 
 // advanceTimeFor commits an empty command if an imported ID seems to be ahead of the clock. The
 // state time of an idle cluster is that of its last entry.
-func (s *taskService) advanceTimeFor(ctx context.Context, c *importCall) error {
+func (s *taskService) advanceTimeFor(ctx context.Context, call *importCall) error {
 	ahead := false
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		ahead = slices.ContainsFunc(c.order, func(i int) bool { return v.IsAhead(c.tasks[i].ID) })
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		ahead = slices.ContainsFunc(call.order, func(index int) bool {
+			return v.IsAhead(call.tasks[index].ID)
+		})
 		return nil
 	})
 	if err != nil || !ahead {
 		return err
 	}
-	_, err = node.Submit(node.Noted(ctx), s.node, []task.Command{&task.AdvanceCounters{}}, false)
+	return s.advanceCounters(ctx, &task.AdvanceCounters{})
+}
+
+// advanceCounters commits a command that precedes an import. It is not audited, so that the
+// request's audit record goes with the imported tasks.
+func (s *taskService) advanceCounters(ctx context.Context, cmd *task.AdvanceCounters) error {
+	_, err := node.Submit(node.Noted(ctx), s.node, []task.Command{cmd}, false /* urgent */)
 	return err
 }
 
-// importCall is a validated ImportTasks request.
+// importCall is a validated ImportTasks request, with its results so far.
+//
+// Invariant: results[i] is the result of tasks[i], and both are in the order of the request.
 type importCall struct {
-	request     string
-	replace     bool
-	dryRun      bool
-	tasks       []message.ImportItem
-	results     []*pb.ImportResult
-	order       []int                 // indexes of the tasks to propose, sorted by ID
+	request string // the request ID, or empty
+	replace bool   // whether on_conflict is replace
+	dryRun  bool
+	now     task.Time // when the request was validated
+
+	tasks   []message.ImportItem // with their original IDs
+	results []*pb.ImportResult
+	order   []int // indexes of the tasks to propose, sorted by ID
+
 	enqueuedAt  map[task.ID]task.Time // by original ID; 0 if unknown
-	originalIDs map[task.ID]task.ID   // maps a renumbered parent's local ID to its ID in the import
+	originalIDs map[task.ID]task.ID   // maps a moved parent's local ID to its ID in the import
 	full        fullQueues
-	now         task.Time
 }
 
+// newImport validates and converts a request.
 func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error) {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	c := &importCall{request: req.GetRequestId(), dryRun: req.GetDryRun(), enqueuedAt: map[task.ID]task.Time{}, originalIDs: map[task.ID]task.ID{}, full: fullQueues{node: s.node}}
-	c.now = s.now().UnixMicro()
-	switch req.GetOnConflict() {
+	call := &importCall{
+		request:     req.GetRequestId(),
+		dryRun:      req.GetDryRun(),
+		now:         s.now().UnixMicro(),
+		enqueuedAt:  map[task.ID]task.Time{},
+		originalIDs: map[task.ID]task.ID{},
+		full:        fullQueues{node: s.node},
+	}
+
+	switch onConflict := req.GetOnConflict(); onConflict {
 	case pb.ImportTasksRequest_unspecified, pb.ImportTasksRequest_skip:
 	case pb.ImportTasksRequest_replace:
-		c.replace = true
+		call.replace = true
 	default:
-		return nil, fault.Invalid("on_conflict %d is unknown: skip or replace", int32(req.GetOnConflict()))
+		return nil, fault.Invalid("on_conflict %d is unknown: skip or replace", int32(onConflict))
 	}
-	in := req.GetTasks()
-	switch {
-	case len(in) == 0:
+
+	switch count := len(req.GetTasks()); {
+	case count == 0:
 		return nil, fault.Invalid("tasks is required: at least one task")
-	case len(in) > task.MaxImportTasks:
-		return nil, fault.OverLimit("tasks", len(in), "tasks", task.MaxImportTasks, fault.SplitRequest)
+	case count > task.MaxImportTasks:
+		return nil, fault.OverLimit("tasks", count, "tasks", task.MaxImportTasks, fault.SplitRequest)
 	}
-	c.tasks, c.results = make([]message.ImportItem, len(in)), make([]*pb.ImportResult, len(in))
-	for i, p := range req.GetParents() {
-		id, err := message.TaskID(fmt.Sprintf("parents[%d].id", i), p.GetId())
-		if err != nil {
-			return nil, err
-		}
-		if c.enqueuedAt[id], err = message.Moment(fmt.Sprintf("parents[%d].", i), "enqueued_at", p.GetEnqueuedAt()); err != nil {
-			return nil, err
-		}
+
+	if err := call.addParents(req); err != nil {
+		return nil, err
 	}
-	size := 0
-	for i, t := range in {
-		if err := s.limits.ImportedTask(&c.tasks[i], t); err != nil {
-			return nil, message.InTask(err, i, len(in))
-		}
-		c.results[i] = &pb.ImportResult{Id: c.tasks[i].ID.String()}
-		c.enqueuedAt[c.tasks[i].ID] = c.tasks[i].EnqueuedAt
-		if refusal := c.tasks[i].Refusal; refusal != nil {
-			c.results[i].Error = fault.Part(refusal)
-			continue
-		}
-		size += message.ImportSize(&c.tasks[i].ImportedTask)
-		if c.tasks[i].State.Finished() && !req.GetRerun() {
-			c.results[i].Error = fault.Part(&fault.Import{Code: fault.ErrWasFinished, State: c.tasks[i].State, ID: c.tasks[i].ID})
-			continue
-		}
-		message.Resume(&c.tasks[i].ImportedTask)
-		c.order = append(c.order, i)
+	if err := call.addTasks(req, &s.limits); err != nil {
+		return nil, err
 	}
-	if size > s.limits.BatchBytes {
-		return nil, fault.OverLimit("tasks", size, "bytes", s.limits.BatchBytes, fault.SplitRequest)
-	}
-	slices.SortStableFunc(c.order, func(a, b int) int { return cmp.Compare(c.tasks[a].ID, c.tasks[b].ID) })
-	return c, nil
+	return call, nil
 }
 
-// nextPart returns how many of the tasks fit in the next part.
+// addParents records the enqueue times of the parents that the request describes, by which localID
+// recognizes them.
+func (c *importCall) addParents(req *pb.ImportTasksRequest) error {
+	for i, parent := range req.GetParents() {
+		prefix := fmt.Sprintf("parents[%d].", i)
+		id, err := message.TaskID(prefix+"id", parent.GetId())
+		if err != nil {
+			return err
+		}
+		enqueuedAt, err := message.Moment(prefix, "enqueued_at", parent.GetEnqueuedAt())
+		if err != nil {
+			return err
+		}
+		c.enqueuedAt[id] = enqueuedAt
+	}
+	return nil
+}
+
+// addTasks converts the request's tasks, and lists those to propose in c.order. A malformed task
+// fails the whole request. A task that is only refused gets an error in its result.
+func (c *importCall) addTasks(req *pb.ImportTasksRequest, limits *message.Limits) error {
+	count := len(req.GetTasks())
+	c.tasks = make([]message.ImportItem, count)
+	c.results = make([]*pb.ImportResult, count)
+
+	size := 0
+	for i, exported := range req.GetTasks() {
+		item := &c.tasks[i]
+		if err := limits.ImportedTask(item, exported); err != nil {
+			return message.InTask(err, i, count)
+		}
+		result := &pb.ImportResult{Id: item.ID.String()}
+		c.results[i] = result
+		c.enqueuedAt[item.ID] = item.EnqueuedAt
+
+		if item.Refusal != nil {
+			result.Error = fault.Part(item.Refusal)
+			continue
+		}
+		size += message.ImportSize(&item.ImportedTask)
+		if item.State.Finished() && !req.GetRerun() {
+			refusal := &fault.Import{Code: fault.ErrWasFinished, State: item.State, ID: item.ID}
+			result.Error = fault.Part(refusal)
+			continue
+		}
+
+		message.Resume(&item.ImportedTask)
+		c.order = append(c.order, i)
+	}
+	if size > limits.BatchBytes {
+		return fault.OverLimit("tasks", size, "bytes", limits.BatchBytes, fault.SplitRequest)
+	}
+
+	slices.SortStableFunc(c.order, func(a, b int) int {
+		return cmp.Compare(c.tasks[a].ID, c.tasks[b].ID)
+	})
+	return nil
+}
+
+// nextPart returns how many of the tasks fit in the next part. The first always does.
 func (c *importCall) nextPart(indexes []int) int {
 	size := 0
-	for i, p := range indexes {
-		size += message.ImportSize(&c.tasks[p].ImportedTask)
+	for i, index := range indexes {
+		size += message.ImportSize(&c.tasks[index].ImportedTask)
 		if i > 0 && size > message.PartBytes {
 			return i
 		}
@@ -136,226 +210,298 @@ func (c *importCall) nextPart(indexes []int) int {
 	return len(indexes)
 }
 
-// importPart prepares and proposes a part, and repeats both if the state changed in between.
-func (s *taskService) importPart(ctx context.Context, c *importCall, part int, indexes []int) error {
-	cmd := &task.ImportTasks{Replace: c.replace, Tasks: make([]task.ImportedTask, len(indexes))}
+// importPart prepares and proposes a part, and repeats both if the state changed in between. A dry
+// run only prepares and checks it.
+func (s *taskService) importPart(
+	ctx context.Context,
+	call *importCall,
+	part int,
+	indexes []int,
+) error {
+	cmd := &task.ImportTasks{Replace: call.replace, Tasks: make([]task.ImportedTask, len(indexes))}
 	for range maxImportRounds {
-		var dry []task.Item
-		var reserve *task.AdvanceCounters
-		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-			if err := c.prepare(v, cmd, indexes); err != nil {
+		var predicted []task.Item
+		var reservation *task.AdvanceCounters
+		err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+			if err := call.prepare(v, cmd, indexes); err != nil {
 				return err
 			}
-			if c.dryRun {
-				dry = v.CheckImport(cmd)
+			if call.dryRun {
+				predicted = v.CheckImport(cmd)
 			} else {
-				reserve = v.Reserve(cmd.Tasks)
+				reservation = v.Reserve(cmd.Tasks)
 			}
 			return nil
 		})
 		if err != nil {
 			return err
 		}
-		if c.dryRun {
-			return c.fillResults(indexes, cmd.Tasks, dry)
+		if call.dryRun {
+			return call.fillResults(indexes, cmd.Tasks, predicted)
 		}
-		if reserve != nil { // reserve the IDs first, so that a concurrent enqueue cannot take them
-			if _, err := node.Submit(node.Noted(ctx), s.node, []task.Command{reserve}, false); err != nil {
+
+		// Reserve the IDs first, so that a concurrent enqueue cannot take them.
+		if reservation != nil {
+			if err := s.advanceCounters(ctx, reservation); err != nil {
 				return err
 			}
 			continue
 		}
-		results, err := node.Submit(ctx, s.node, []task.Command{node.Once(message.RequestPart(c.request, part), cmd)}, false)
+
+		request := node.Once(message.RequestPart(call.request, part), cmd)
+		results, err := node.Submit(ctx, s.node, []task.Command{request}, false /* urgent */)
 		if err != nil {
 			return err
 		}
-		if results[0].Code == task.ResolveAgain {
+		result := &results[0]
+		if result.Code == task.ResolveAgain {
 			continue
 		}
-		if err := results[0].Code.Err(); err != nil {
+		if err := result.Code.Err(); err != nil {
 			return err
 		}
-		if err := c.fillResults(indexes, cmd.Tasks, results[0].Items); err != nil {
+
+		if err := call.fillResults(indexes, cmd.Tasks, result.Items); err != nil {
 			return err
 		}
-		return s.retryCollisions(ctx, c, part, indexes, cmd.Tasks, results[0].Items)
+		return s.retryCollisions(ctx, call, part, indexes, cmd.Tasks, result.Items)
 	}
-	return fault.Unavailable("resolve_again", "the import conflicted with concurrent imports %d times: try again", maxImportRounds)
+	return fault.Unavailable("resolve_again",
+		"the import conflicted with concurrent imports %d times: try again", maxImportRounds)
 }
 
 // retryCollisions imports tasks again whose IDs were taken after the part was prepared, by a
 // concurrent import of unrelated tasks from another cluster.
-func (s *taskService) retryCollisions(ctx context.Context, c *importCall, part int, indexes []int, proposed []task.ImportedTask, items []task.Item) error {
-	suspect := func(i int) bool {
-		return items[i].Code == task.TaskExists && (proposed[i].Found == task.None || proposed[i].ID != items[i].ID)
-	}
-	found := false
+func (s *taskService) retryCollisions(
+	ctx context.Context,
+	call *importCall,
+	part int,
+	indexes []int,
+	proposed []task.ImportedTask,
+	items []task.Item,
+) error {
+	// TaskExists is no sign of a collision if prepare has already found the task under that ID.
+	var suspects []int // positions in the part
 	for i := range items {
-		found = found || suspect(i)
+		expected := proposed[i].Found != task.None && proposed[i].ID == items[i].ID
+		if items[i].Code == task.TaskExists && !expected {
+			suspects = append(suspects, i)
+		}
 	}
-	if !found {
+	if len(suspects) == 0 {
 		return nil
 	}
-	var again []int
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		for i, p := range indexes {
-			if !suspect(i) {
-				continue
-			}
-			there, ok, err := taskAt(v, items[i].ID)
+
+	// A concurrent import may also have added the very same task, which needs no retry.
+	var collided []int // indexes into call.tasks
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		for _, i := range suspects {
+			existing, ok, err := taskAt(v, items[i].ID)
 			if err != nil {
 				return err
 			}
-			if ok && !isSame(&proposed[i], &there) {
-				again = append(again, p)
+			if ok && !isSame(&proposed[i], &existing) {
+				collided = append(collided, indexes[i])
 			}
 		}
 		return nil
 	})
-	if err != nil || len(again) == 0 {
+	if err != nil || len(collided) == 0 {
 		return err
 	}
-	return s.importPart(ctx, c, part+task.MaxImportTasks, again) // an unused part number, because a request has no more parts than tasks
+
+	// This part number is unused, because a request has no more parts than tasks.
+	retryPart := part + task.MaxImportTasks
+	return s.importPart(ctx, call, retryPart, collided)
 }
 
 // prepare builds the command for a part. It looks up the tasks and their parents, both live and
 // finished.
 func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []int) error {
 	cmd.Next, cmd.Imports = v.ImportMark()
-	for i, p := range indexes {
-		t := &cmd.Tasks[i]
-		*t = c.tasks[p].ImportedTask
-		t.EnqueuedAt = shiftToPast(t.EnqueuedAt, v.Now())
-		if _, err := assignID(v, t); err != nil {
+
+	// Every round starts from the tasks of the request, with their original IDs.
+	for i, index := range indexes {
+		imported := &cmd.Tasks[i]
+		*imported = c.tasks[index].ImportedTask
+		imported.EnqueuedAt = shiftToPast(imported.EnqueuedAt, v.Now())
+		if _, err := assignID(v, imported); err != nil {
 			return err
 		}
 	}
-	k := newParentResolver(v, maxParentResultBytes)
-	for i, p := range indexes {
-		if err := c.prepareRelatives(k, &cmd.Tasks[i], &c.tasks[p]); err != nil {
+
+	resolver := newParentResolver(v, maxParentResultBytes)
+	for i, index := range indexes {
+		imported := &cmd.Tasks[i]
+		if err := c.prepareRelatives(resolver, imported, &c.tasks[index]); err != nil {
 			return err
 		}
-		c.results[p].Warning = c.retentionWarning(v, &cmd.Tasks[i])
+		c.results[index].Warning = c.retentionWarning(v, imported)
 	}
 	return nil
 }
 
-// retentionWarning returns a warning if t is a dead letter that has outlived its queue's retention,
-// or "" otherwise. The text does not name the task, so that clients can report it once for many.
-func (c *importCall) retentionWarning(v *raftfsm.View, t *task.ImportedTask) string {
-	if t.State != task.DeadLetter || t.DiedAt <= 0 { // without a time, its retention starts now
+// retentionWarning returns a warning if a task is a dead letter that has outlived its queue's
+// retention, or "" otherwise. The text does not name the task, so that clients can report it once
+// for many.
+func (c *importCall) retentionWarning(v *raftfsm.View, imported *task.ImportedTask) string {
+	// The retention of a dead letter without a time starts with the import.
+	if imported.State != task.DeadLetter || imported.DiedAt <= 0 {
 		return ""
 	}
-	queue, _ := v.Queue(t.Queue)
+
+	queue, _ := v.Queue(imported.Queue)
 	retention := queue.Settings.DeadLetterRetention
-	age := max(c.now, v.Now()) - t.DiedAt
+	age := max(c.now, v.Now()) - imported.DiedAt
 	if retention == 0 || age < retention {
 		return ""
 	}
-	return fmt.Sprintf("queue %q deletes imported dead letters that are older than its dead letter retention: to keep them, "+
-		"raise dead_letter_retention_seconds (rowlock queue set --dead-letter-retention)", t.Queue)
+	return fmt.Sprintf(
+		"queue %q deletes imported dead letters that are older than its dead letter retention: to keep them, "+
+			"raise dead_letter_retention_seconds (rowlock queue set --dead-letter-retention)",
+		imported.Queue)
 }
 
 // prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to
-// their IDs in this cluster.
-func (c *importCall) prepareRelatives(k *parentResolver, t *task.ImportedTask, item *message.ImportItem) (err error) {
-	moved := t.ID != item.ID
+// their IDs in this cluster. imported is the task in the command, and original is the same task in
+// the request.
+func (c *importCall) prepareRelatives(
+	resolver *parentResolver,
+	imported *task.ImportedTask,
+	original *message.ImportItem,
+) (err error) {
+	moved := imported.ID != original.ID
 	if moved {
-		keepKeys(t, item.ID)
+		keepKeys(imported, original.ID)
 	}
-	if t.RetryOf != 0 {
-		if t.RetryOf, err = c.localID(k, t.RetryOf, moved); err != nil {
+
+	if imported.RetryOf != 0 {
+		if imported.RetryOf, err = c.localID(resolver, imported.RetryOf, moved); err != nil {
 			return err
 		}
 	}
-	if err := c.prepareJournal(k, t, moved); err != nil {
+	if err := c.prepareJournal(resolver, imported, moved); err != nil {
 		return err
 	}
-	t.Edges = nil
-	for _, e := range item.Edges {
-		settled := slices.Contains(item.Settled, e.Parent)
-		if e.Parent, err = c.localID(k, e.Parent, moved); err != nil {
+
+	// The edges go into a new slice, because the next round needs the original ones. An edge that was
+	// already settled is dropped if its parent is not in this cluster.
+	imported.Edges = nil
+	for _, edge := range original.Edges {
+		settled := slices.Contains(original.Settled, edge.Parent)
+		if edge.Parent, err = c.localID(resolver, edge.Parent, moved); err != nil {
 			return err
 		}
-		there, err := k.importedParent(&t.NewTask, e.Parent)
+		found, err := resolver.importedParent(&imported.NewTask, edge.Parent)
 		if err != nil {
 			return err
 		}
-		if there || !settled {
-			t.Edges = append(t.Edges, e)
+		if found || !settled {
+			imported.Edges = append(imported.Edges, edge)
 		}
 	}
 	return nil
 }
 
-// localID returns the ID that a referenced task has, or would get, in this cluster. A task that the
-// import does not describe normally keeps its ID. If the referring task was moved to another ID, it
-// comes from another cluster, and so do its relatives. A local task with the same ID is then
-// unrelated.
-func (c *importCall) localID(k *parentResolver, id task.ID, moved bool) (task.ID, error) {
-	at, known := c.enqueuedAt[id]
-	if !known && !moved {
+// localID returns the ID that a referenced task has, or would get, in this cluster. It returns 0 if
+// unrelated tasks have all the candidate IDs.
+//
+// A task that the import does not describe normally keeps its ID. If the referring task was moved
+// to another ID, it comes from another cluster, and so do its relatives. A local task with the same
+// ID is then unrelated.
+func (c *importCall) localID(resolver *parentResolver, id task.ID, moved bool) (task.ID, error) {
+	enqueuedAt, described := c.enqueuedAt[id]
+	if !described && !moved {
 		return id, nil
 	}
-	t := task.ImportedTask{ID: id, EnqueuedAt: -1} // matches no existing task
-	if known {
-		t.EnqueuedAt = shiftToPast(at, k.Now())
+
+	relative := task.ImportedTask{ID: id, EnqueuedAt: -1} // matches no existing task
+	if described {
+		relative.EnqueuedAt = shiftToPast(enqueuedAt, resolver.Now())
 	}
-	if ok, err := assignID(k.View, &t); err != nil || !ok {
+	assigned, err := assignID(resolver.View, &relative)
+	if err != nil || !assigned {
 		return 0, err
 	}
-	if t.ID != id {
-		c.originalIDs[t.ID] = id
+
+	if relative.ID != id {
+		c.originalIDs[relative.ID] = id
 	}
-	return t.ID, nil
+	return relative.ID, nil
 }
 
-// fillResults sets the results of a part's tasks.
-func (c *importCall) fillResults(indexes []int, proposed []task.ImportedTask, items []task.Item) error {
+// fillResults sets the results of a part's tasks. It returns fault.ErrMixedUp if the items cannot
+// belong to these tasks.
+func (c *importCall) fillResults(
+	indexes []int,
+	proposed []task.ImportedTask,
+	items []task.Item,
+) error {
 	if len(items) != len(indexes) {
 		return fault.ErrMixedUp
 	}
-	for i, p := range indexes {
-		item := &items[i]
-		r := c.results[p]
-		own := c.tasks[p].ID
-		r.NewId, r.Error = "", nil
-		if item.ID != own {
-			if !own.MayBe(item.ID) {
-				return fault.ErrMixedUp
-			}
-			r.NewId = item.ID.String()
+	for i, index := range indexes {
+		if err := c.fillResult(index, &proposed[i], &items[i]); err != nil {
+			return err
 		}
-		r.State = message.States[item.State]
-		switch item.Code {
-		case task.OK:
-			if c.dryRun {
-				r.State = pb.Task_unspecified
-			}
-		case task.QueueFull:
-			r.Error = c.full.refusal(&c.tasks[p].NewTask)
-		case task.UniqueTaken:
-			holder, key := task.ID(item.Other), c.tasks[p].UniqueKey
-			until := windowEnd(c.full.node, c.tasks[p].Queue, key, holder)
-			r.HolderId, r.Error = holder.String(), fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Holder: holder, Key: key, Until: until})
-		case task.ParentMissing:
-			r.MissingParentIds = c.missingParents(&proposed[i])
-			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Missing: r.MissingParentIds})
-		default:
-			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, State: item.State})
+	}
+	return nil
+}
+
+// fillResult sets the result of the request's task with the given index.
+func (c *importCall) fillResult(index int, proposed *task.ImportedTask, item *task.Item) error {
+	original := &c.tasks[index]
+	result := c.results[index]
+
+	// After a collision, the result is filled a second time.
+	result.NewId = ""
+	result.Error = nil
+
+	if item.ID != original.ID {
+		if !original.ID.MayBe(item.ID) {
+			return fault.ErrMixedUp
 		}
-		if r.Error != nil {
-			r.Warning = ""
+		result.NewId = item.ID.String()
+	}
+	result.State = message.States[item.State]
+
+	switch item.Code {
+	case task.OK:
+		if c.dryRun {
+			result.State = pb.Task_unspecified
 		}
+	case task.QueueFull:
+		result.Error = c.full.refusal(&original.NewTask)
+	case task.UniqueTaken:
+		holder := task.ID(item.Other)
+		result.HolderId = holder.String()
+		result.Error = fault.Part(&fault.Import{
+			ID:     item.ID,
+			Code:   item.Code,
+			Holder: holder,
+			Key:    original.UniqueKey,
+			Until:  windowEnd(c.full.node, original.Queue, original.UniqueKey, holder),
+		})
+	case task.ParentMissing:
+		missing := c.missingParents(proposed)
+		result.MissingParentIds = missing
+		result.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Missing: missing})
+	default:
+		result.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, State: item.State})
+	}
+
+	if result.Error != nil {
+		result.Warning = "" // it applies only to a task that is imported
 	}
 	return nil
 }
 
 // missingParents returns the original IDs of the task's parents that were not found.
-func (c *importCall) missingParents(t *task.ImportedTask) (ids []string) {
-	for _, o := range t.Ended {
-		if o.State == task.None {
-			ids = append(ids, cmp.Or(c.originalIDs[o.ID], o.ID).String())
+func (c *importCall) missingParents(imported *task.ImportedTask) (ids []string) {
+	for _, parent := range imported.Ended {
+		if parent.State == task.None {
+			originalID := cmp.Or(c.originalIDs[parent.ID], parent.ID)
+			ids = append(ids, originalID.String())
 		}
 	}
 	return ids
