@@ -35,7 +35,7 @@ type leveler struct {
 	level       func() uint32
 	servers     func() []raft.Server
 	peerMonitor *peerMonitor
-	submit      func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	submit      func(commands []task.Command, urgent bool, done func([]task.Result, error))
 	rose        func(from, to uint32) // called after raise has succeeded
 	logger      *slog.Logger
 
@@ -50,11 +50,13 @@ type leveler struct {
 func (l *leveler) run(ctx context.Context) {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
+
 	for l.level() < l.supported {
 		if l.common() > l.highest() {
 			l.peerMonitor.refresh(ctx, l.servers()) // do not decide on a status that is seconds old
 			l.raise()
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -66,10 +68,12 @@ func (l *leveler) run(ctx context.Context) {
 // decide calls propose with the level that all members support, if it is higher than current. No
 // member can join meanwhile.
 func (l *leveler) decide(current func() uint32, propose func(to uint32)) {
-	if !l.deciding.TryLock() { // a member is being added or a restore is running, so a later attempt decides
+	// If a member is being added or a restore is running, a later attempt decides.
+	if !l.deciding.TryLock() {
 		return
 	}
 	defer l.deciding.Unlock()
+
 	to := l.common()
 	if to > current() {
 		propose(to)
@@ -81,9 +85,11 @@ func (l *leveler) raise() {
 	l.decide(l.highest, func(to uint32) {
 		from := l.level()
 		l.proposed.Store(to)
-		l.submit([]task.Command{&task.RaiseFeatureLevel{Level: to}}, true, func(rs []task.Result, err error) {
+
+		commands := []task.Command{&task.RaiseFeatureLevel{Level: to}}
+		l.submit(commands, true /* urgent */, func(results []task.Result, err error) {
 			l.proposed.Store(0)
-			if err == nil && rs[0].Code == task.OK {
+			if err == nil && results[0].Code == task.OK {
 				l.logRaised(to)
 				l.rose(from, to)
 			}
@@ -107,16 +113,21 @@ func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
 }
 
 func (l *leveler) logRaised(to uint32) {
-	l.logger.Info("feature level raised: each member must run a version that supports it", "feature_level", to)
+	l.logger.Info("feature level raised: each member must run a version that supports it",
+		"feature_level", to)
 }
 
 // awaitReports polls the members until all have reported their levels, for at most the given time.
 func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	for {
 		l.peerMonitor.refresh(ctx, l.servers())
-		if l.common() > 0 || !sleep(ctx, readyPoll) {
+		if l.common() > 0 {
+			return
+		}
+		if !sleep(ctx, readyPoll) {
 			return
 		}
 	}
@@ -126,11 +137,11 @@ func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 // recently.
 func (l *leveler) common() uint32 {
 	level := l.supported
-	for _, s := range l.servers() {
-		if s.ID == l.self {
+	for _, server := range l.servers() {
+		if server.ID == l.self {
 			continue
 		}
-		status := l.peerMonitor.status(s.ID)
+		status := l.peerMonitor.status(server.ID)
 		if status.err != nil {
 			return 0
 		}
@@ -155,6 +166,7 @@ func (l *leveler) exclude(fn func() error) error {
 func (l *leveler) admit(id string, supported uint32, take func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()
+
 	if level := l.highest(); supported < level {
 		return fmt.Errorf("%w: the cluster is at feature level %d, but %s supports up to %d: upgrade it",
 			ErrTooOld, level, id, supported)

@@ -52,7 +52,7 @@ type Node struct {
 	memory       *memoryGuard
 	quotas       *quotaGuard
 	output       *output.Store // nil if this member stores no task output
-	streams      *output.Store // the text that steps stream; likewise
+	streams      *output.Store // the text that steps stream; nil if there is no task output
 	leaderHealth *leaderHealth
 	pacer        *disk.Pacer // throttles backups
 
@@ -68,9 +68,12 @@ type Node struct {
 
 	transferring chan struct{} // semaphore for leadership transfers; see handOver
 
-	membershipMu longlock.Mutex // held during each membership change, including the checks that precede it
-	identityMu   sync.Mutex     // guards writes to heldStandby and to the identity file
-	heldStandby  atomic.Bool
+	// membershipMu is held during each membership change, including the checks that precede it.
+	membershipMu longlock.Mutex
+
+	identityMu  sync.Mutex // guards writes to heldStandby and to the identity file
+	heldStandby atomic.Bool
+
 	// releasing holds the node IDs of the members that are leaving permanently, as of this member's
 	// last call of Release as leader.
 	releasing atomic.Pointer[[]string]
@@ -100,8 +103,8 @@ func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.attach(d) }
 //
 // Urgent commands, such as outcomes, heartbeats and expiries, may use reserved capacity when other
 // commands are rejected with ErrOverloaded.
-func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	n.proposer.submit(cs, urgent, done)
+func (n *Node) Submit(commands []task.Command, urgent bool, done func([]task.Result, error)) {
+	n.proposer.submit(commands, urgent, done)
 }
 
 // Propose replicates a command and returns its result.
@@ -110,22 +113,25 @@ func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, e
 // ErrTooManyWeights, ErrTooManyHolds, ErrTooLarge, ErrLevel, ErrRestored or ErrStopped, the command
 // was not applied and never will be. After ErrUnknownOutcome or the context's error, the command
 // may have been applied or may be applied later.
-func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error) {
+func (n *Node) Propose(ctx context.Context, cmd task.Command) (task.Result, error) {
 	type response struct {
 		result task.Result
 		err    error
 	}
 	done := make(chan response, 1)
-	n.proposer.submit([]task.Command{c}, false, func(rs []task.Result, err error) {
+
+	commands := []task.Command{cmd}
+	n.proposer.submit(commands, false /* urgent */, func(results []task.Result, err error) {
 		if err != nil {
 			done <- response{err: err}
 			return
 		}
-		done <- response{result: rs[0]}
+		done <- response{result: results[0]}
 	})
+
 	select {
-	case a := <-done:
-		return a.result, a.err
+	case resp := <-done:
+		return resp.result, resp.err
 	case <-ctx.Done():
 		return task.Result{}, ctx.Err()
 	}
@@ -152,6 +158,7 @@ func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
 		wait, cancel := context.WithTimeout(ctx, readyPoll)
 		err := n.replica.applied.wait(wait, index)
 		cancel()
+
 		switch {
 		case err == nil || n.progress() >= index:
 			return nil
@@ -199,6 +206,7 @@ func (n *Node) awaitReadIndex(ctx context.Context) error {
 	if !n.leadership.serving() {
 		return n.leaderError()
 	}
+
 	index := n.raft.CommitIndex()
 	if err := n.leadership.lease.confirm(ctx); err != nil {
 		if lostLeadership(err) {
@@ -206,12 +214,16 @@ func (n *Node) awaitReadIndex(ctx context.Context) error {
 		}
 		return err
 	}
+
 	wait, cancel := context.WithTimeout(ctx, readBarrierDelay)
 	defer cancel()
-	if err := n.replica.applied.wait(wait, index); err == nil || ctx.Err() != nil {
+	err := n.replica.applied.wait(wait, index)
+	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	err := n.leadership.barrier(ctx)
+
+	// The index may be that of an internal Raft entry; see readBarrierDelay.
+	err = n.leadership.barrier(ctx)
 	if err != nil && lostLeadership(err) {
 		return n.leaderError()
 	}
@@ -224,11 +236,16 @@ func (n *Node) leaderError() error {
 	if n.stopping.Load() {
 		return ErrStopped
 	}
+
 	address, id := n.raft.LeaderWithID()
-	if string(id) == string(identity.ServerID(n.identity)) { // this member is elected but not yet serving
-		return &NotLeaderError{}
+	if string(id) == string(identity.ServerID(n.identity)) {
+		return &NotLeaderError{} // this member is elected but not yet serving
 	}
-	return &NotLeaderError{Leader: string(address), LeaderID: string(id), Removed: id == "" && n.removed.Load()}
+	return &NotLeaderError{
+		Leader:   string(address),
+		LeaderID: string(id),
+		Removed:  id == "" && n.removed.Load(),
+	}
 }
 
 // spaceCheck rejects new tasks while the disk is nearly full or the state file cannot be written.
@@ -239,10 +256,12 @@ type spaceCheck struct {
 	leaderHealth *leaderHealth
 }
 
+// Admit returns an error if there is no room for size more bytes.
 func (r spaceCheck) Admit(size int) error {
 	if r.checkpoints.backlogged() {
 		return r.leaderHealth.admissionError(ErrNoSpace)
 	}
+
 	err := r.space.Admit(size, r.checkpoints.pendingGrowth())
 	if errors.Is(err, disk.ErrRoomOwed) {
 		r.metrics.overloads.Inc()

@@ -22,104 +22,84 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// This file builds a Node. open loads the data directory, assemble creates the components and
+// connects them, and startRaft starts Raft.
+//
+// Raft needs the state machine and the transport, which in turn refer to Raft. They are therefore
+// created first, and reach it through an atomic pointer that is nil until Raft has started.
+
 // Open loads the state from a data directory, which it creates if necessary, and starts Raft.
 //
 // It returns store.ErrLocked if another process is using the directory, store.ErrCorrupt if the
 // directory is damaged, and identity.ErrOtherNode if it belongs to another member. It returns
 // ErrDiverged if the state differs from the cluster's, and task.ErrNewerLevel if the state requires
 // a newer version.
-func Open(c Config) (*Node, error) {
-	c, err := c.withDefaults()
+func Open(cfg Config) (*Node, error) {
+	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{config: c, metrics: newMetrics(c.Registerer), fatal: newFatal(), ready: make(chan struct{})}
-	n.transferring = make(chan struct{}, 1)
+
+	n := &Node{
+		config:       cfg,
+		metrics:      newMetrics(cfg.Registerer),
+		fatal:        newFatal(),
+		ready:        make(chan struct{}),
+		transferring: make(chan struct{}, 1),
+	}
 	if err := n.open(); err != nil {
 		return nil, errors.Join(err, n.closeFiles())
 	}
 	return n, nil
 }
 
+// open loads the state and the log, and starts raft. If it fails, the caller must call closeFiles.
 func (n *Node) open() error {
-	c := n.config
-	var r atomic.Pointer[raft.Raft]
+	cfg := n.config
+	var started atomic.Pointer[raft.Raft]
 	alone := func() bool { // true until raft has started, because the configuration is unknown
-		started := r.Load()
-		return started == nil || isOnlyVoter(started, identity.ServerID(n.identity))
+		r := started.Load()
+		return r == nil || isOnlyVoter(r, identity.ServerID(n.identity))
 	}
-	options := store.Options{
-		Dir: c.DataDir, Logger: c.Logger, Registerer: c.Registerer, Now: c.Now, SupportedLevel: c.SupportedLevel,
-		LogKind: c.LogKind, TransactionBytes: c.transactionBytes(),
-		Watchdog: disk.NewWatchdog(c.Raft.HungDisk, func(op string, d time.Duration) {
-			if alone() { // no other member could take over
-				c.Logger.Error("the disk is stalled, and requests are waiting for it", "op", op, "for", d)
-				return
-			}
-			n.fatal.fail("the disk is stalled", fmt.Errorf("%s takes longer than %s", op, d))
-		}),
-	}
+
+	options := n.storeOptions(alone)
 	var err error
 	if n.store, err = store.Open(options); err != nil {
 		return err
 	}
-	if err := errors.Join(refuseDiverged(c.DataDir), offline.Finished(c.DataDir)); err != nil {
+	if err := errors.Join(refuseDiverged(cfg.DataDir), offline.Finished(cfg.DataDir)); err != nil {
 		return err
 	}
-	if n.identity, err = identify(c, n.store.Position()); err != nil {
+	if n.identity, err = identify(cfg, n.store.Position()); err != nil {
 		return err
 	}
+
 	n.network, err = stream.Listen(stream.Config{
-		Addr: c.RaftAddr, AdvertiseHost: c.AdvertiseHost, ClusterID: n.identity.ClusterID, Logger: c.Logger, Security: c.Security,
-		Network: c.Network, OnForeign: n.noteForeignDial,
+		Addr:          cfg.RaftAddr,
+		AdvertiseHost: cfg.AdvertiseHost,
+		ClusterID:     n.identity.ClusterID,
+		Logger:        cfg.Logger,
+		Security:      cfg.Security,
+		Network:       cfg.Network,
+		OnForeign:     n.noteForeignDial,
 	})
 	if err != nil {
 		return err
 	}
-	start := time.Now()
-	machine, position, err := n.store.Load()
+
+	position, err := n.loadReplica(options, alone)
 	if err != nil {
 		return err
 	}
-	log, err := store.OpenLog(options)
-	if err != nil {
-		return err
-	}
-	n.log = newRaftLog(log, n.fatal, alone)
-	n.log.speed.logger, n.log.speed.hangAfter = c.Logger, c.Raft.stretch(hangTimeout)
-	if c.BeforeWrite != nil {
-		n.log.beforeWrite = func() {
-			defer options.Watchdog.Start("a write to the raft log")()
-			c.BeforeWrite()
-		}
-	}
-	n.pacer = disk.NewPacer(max(c.BackupRate, 0), log.Written)
-	dropped, err := n.log.Reconcile(position)
-	if err != nil {
-		return err
-	}
-	if dropped {
-		c.Logger.Warn("the raft log did not match the state and was dropped", "index", position.Index, "term", position.Term)
-	}
-	if err := n.log.verify(position); err != nil {
-		return err
-	}
-	// An empty state alone does not mean that the directory is new: a crash before the first
-	// checkpoint leaves only a log.
-	if position.Index == 0 && n.log.Entries() == 0 {
-		c.Logger.Info("the data directory is new", "data_dir", c.DataDir)
-	} else {
-		c.Logger.Info("state loaded", "index", position.Index, "live_tasks", machine.LiveTasks(), "after", time.Since(start))
-	}
-	n.replica = newReplica(machine, position, &checksums{dir: c.DataDir, metrics: n.metrics}, c.Events)
-	n.replica.logger, n.replica.onPanic = c.Logger, c.OnPanic
 	founding, err := n.findCluster(position)
 	if err != nil {
 		return err
 	}
-	if err := n.assemble(&r, alone); err != nil {
+	if err := n.assemble(&started, alone); err != nil {
 		return err
 	}
+
+	// Raft is running, and closeFiles does not stop it.
 	if err := n.armGuard(founding); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}
@@ -129,163 +109,412 @@ func (n *Node) open() error {
 	return nil
 }
 
-// assemble creates the node's components and starts raft, which may apply entries before assemble
-// returns.
-func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
-	c := n.config
-	agreement := clock.NewAgreement(string(identity.ServerID(n.identity)), c.Now, n.replica.stateTime.Load, alone)
-	n.clockMonitor = &clockMonitor{node: n, agreement: agreement}
-	clk := clock.New(agreement.Now)
-	n.checkpoints = newCheckpointer(c.Checkpoints, n.replica, n.store)
-	n.appliedLog = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
-	compactor := &compactor{log: n.log, config: c.Raft, logger: c.Logger, now: time.Now, pins: map[*pin]struct{}{}}
-	n.compactor, n.checkpoints.compact = compactor, compactor.compact
-	n.checkpoints.fatal = n.fatal
-	n.checkpoints.logger = c.Logger
-	n.checkpoints.metrics = n.metrics
-	n.leaderHealth = newLeaderHealth(n)
-	snaps := &snapshots{sending: &n.leaderHealth.sending, store: n.store, checkpoints: n.checkpoints, compactor: compactor, metrics: n.metrics, dir: c.DataDir}
+// storeOptions returns the options of the state file and the log. Their watchdog stops the node if
+// the disk stalls, unless it is the only voter.
+func (n *Node) storeOptions(alone func() bool) store.Options {
+	cfg := n.config
+	onStall := func(op string, limit time.Duration) {
+		if alone() { // no other member could take over
+			cfg.Logger.Error("the disk is stalled, and requests are waiting for it",
+				"op", op, "for", limit)
+			return
+		}
+		n.fatal.fail("the disk is stalled", fmt.Errorf("%s takes longer than %s", op, limit))
+	}
 
-	var err error
-	if n.proposer, err = newProposer(c.Proposals, clk, n.metrics); err != nil {
+	return store.Options{
+		Dir:              cfg.DataDir,
+		Logger:           cfg.Logger,
+		Registerer:       cfg.Registerer,
+		Now:              cfg.Now,
+		SupportedLevel:   cfg.SupportedLevel,
+		LogKind:          cfg.LogKind,
+		TransactionBytes: cfg.transactionBytes(),
+		Watchdog:         disk.NewWatchdog(cfg.Raft.HungDisk, onStall),
+	}
+}
+
+// loadReplica loads the state into n.replica, opens the log, and returns the state's position in it.
+func (n *Node) loadReplica(options store.Options, alone func() bool) (store.Position, error) {
+	cfg := n.config
+	start := time.Now()
+	machine, position, err := n.store.Load()
+	if err != nil {
+		return position, err
+	}
+	if err := n.openLog(options, position, alone); err != nil {
+		return position, err
+	}
+
+	// An empty state alone does not mean that the directory is new: a crash before the first
+	// checkpoint leaves only a log.
+	if position.Index == 0 && n.log.Entries() == 0 {
+		cfg.Logger.Info("the data directory is new", "data_dir", cfg.DataDir)
+	} else {
+		cfg.Logger.Info("state loaded",
+			"index", position.Index, "live_tasks", machine.LiveTasks(), "after", time.Since(start))
+	}
+
+	sums := &checksums{dir: cfg.DataDir, metrics: n.metrics}
+	n.replica = newReplica(machine, position, sums, cfg.Events)
+	n.replica.logger = cfg.Logger
+	n.replica.onPanic = cfg.OnPanic
+	return position, nil
+}
+
+// openLog opens the Raft log, and reconciles it with a state at the given position.
+func (n *Node) openLog(options store.Options, position store.Position, alone func() bool) error {
+	cfg := n.config
+	log, err := store.OpenLog(options)
+	if err != nil {
 		return err
 	}
-	room := disk.NewRoom(c.DataDir, c.MinFree, c.Now)
-	n.space = room
-	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
-	n.quotas = n.memory.quotas
-	n.proposer.memory, n.proposer.refreshClock = n.memory, n.clockMonitor.refresh
-	n.openOutput()
-	n.checkpoints.free = room.Free
-	compactor.archive = archivePin{replica: n.replica, log: n.log, space: room, config: c}
-	n.leaderHealth.space = room
-	n.log.leads = func() bool { return r.Load() != nil && r.Load().State() == raft.Leader }
-	n.proposer.space = spaceCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
-	n.proposer.timeline = n.Timeline()
-	n.proposer.whyClosed = n.leaderError
-	n.proposer.level = n.replica.level
-	// A successor with other timeouts allows only for a lease of the default length.
-	lease := &leaderLease{alone: alone, length: min(c.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
-	sessions := session.New(session.Member{
-		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.leaderError, Logger: c.Logger,
-		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses, HostFile: store.Dir(c.DataDir).HostSessions(),
-		Overlap: max(c.Raft.LeaderLeaseTimeout, defaultLeaderLease), // the previous leader may have used the default timeouts
-	})
-	n.peerMonitor = newPeerMonitor(identity.ServerID(n.identity))
-	n.peerMonitor.progress, n.peerMonitor.passed = n.progress, n.passed
-	ownWork := n.checkpoints.throttled(n.proposer.submit)
-	n.leaderWatch = newLeaderWatch(c.Raft)
-	n.leadership = &leadership{
-		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
-		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run, announce: n.leaderWatch.announce,
-		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
-		taskIDsFromOne: c.TaskIDsFromOne, leaders: n.leaderWatch.leaders.Load,
+
+	n.log = newRaftLog(log, n.fatal, alone)
+	n.log.speed.logger = cfg.Logger
+	n.log.speed.hangAfter = cfg.Raft.stretch(hangTimeout)
+	if cfg.BeforeWrite != nil {
+		n.log.beforeWrite = func() {
+			finish := options.Watchdog.Start("a write to the raft log")
+			defer finish()
+			cfg.BeforeWrite()
+		}
 	}
-	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
-	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.delayTicks(dueTicks))
-	n.assembleLeaderDuties(clk, compactor)
+	n.pacer = disk.NewPacer(max(cfg.BackupRate, 0), log.Written)
+
+	dropped, err := n.log.Reconcile(position)
+	if err != nil {
+		return err
+	}
+	if dropped {
+		cfg.Logger.Warn("the raft log did not match the state and was dropped",
+			"index", position.Index, "term", position.Term)
+	}
+	return n.log.verify(position)
+}
+
+// assemble creates the node's components and starts raft, which may apply entries before assemble
+// returns.
+func (n *Node) assemble(started *atomic.Pointer[raft.Raft], alone func() bool) error {
+	cfg := n.config
+	self := identity.ServerID(n.identity)
+	agreement := clock.NewAgreement(string(self), cfg.Now, n.replica.stateTime.Load, alone)
+	n.clockMonitor = &clockMonitor{node: n, agreement: agreement}
+	stateClock := clock.New(agreement.Now)
+
+	snapshots := n.assembleStorage()
+	if err := n.assembleProposer(stateClock); err != nil {
+		return err
+	}
+	n.log.leads = func() bool {
+		r := started.Load()
+		return r != nil && r.State() == raft.Leader
+	}
+
+	n.peerMonitor = newPeerMonitor(self)
+	n.peerMonitor.progress = n.progress
+	n.peerMonitor.passed = n.passed
+	n.leaderWatch = newLeaderWatch(cfg.Raft)
+	n.assembleLeadership(stateClock, alone)
+	n.assembleLeaderDuties(stateClock, n.compactor)
 	n.proposer.dispatcher = n.leadership.activeDispatcher
+
 	n.payloads = &hydrator{
-		store: n.store, replica: n.replica, submit: n.proposer.submit, logger: c.Logger,
+		store:   n.store,
+		replica: n.replica,
+		submit:  n.proposer.submit,
+		logger:  cfg.Logger,
 		damaged: func(error) { go n.stepDown() },
 	}
 	machine := &fsm{
-		replica: n.replica, proposer: n.proposer, checkpoints: n.checkpoints, snapshots: snaps, leadership: n.leadership,
-		store: n.store, log: n.log, fatal: n.fatal, logger: c.Logger, metrics: n.metrics,
-		payloads: n.payloads,
+		replica:     n.replica,
+		proposer:    n.proposer,
+		checkpoints: n.checkpoints,
+		snapshots:   snapshots,
+		leadership:  n.leadership,
+		store:       n.store,
+		log:         n.log,
+		fatal:       n.fatal,
+		logger:      cfg.Logger,
+		metrics:     n.metrics,
+		payloads:    n.payloads,
 	}
-	n.transport = newTransport(n.network, &receiver{
-		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log, snapshots: snaps,
-		votes:      newVotes(n.log, n.network.Addr().String(), c.Raft.ElectionTimeout),
-		voterPolls: &n.voterPolls, processID: rand.Text(), addressChecked: make(chan struct{}),
-	}, n.metrics.appendSeconds, c.Logger)
-	compactor.restoring = n.transport.restoringFrom
-	n.transport.inFlight.Store(int64(c.Proposals.InFlight))
-	if n.raft, err = n.startRaft(machine, snaps); err != nil {
+	n.assembleTransport(started, snapshots)
+
+	var err error
+	if n.raft, err = n.startRaft(machine, snapshots); err != nil {
 		return err
 	}
-	r.Store(n.raft)
-	n.leaderWatch.observe(n.raft)
-	n.failover = &failover{node: n}
-	n.transport.receiver.failover.Store(n.failover)
-	n.peerMonitor.raft = n.raft
-	n.clockMonitor.update()
-	n.heldStandby.Store(n.identity.Standby)
-	n.proposer.log, n.leadership.raft = n.raft, n.raft
-	lease.verify = n.confirmQuorum
-	lease.ackedWithin = func(d time.Duration) bool { return n.transport.ackedWithin(n.raft, d) }
-	lease.leads = func() bool { return n.raft.State() == raft.Leader }
+	started.Store(n.raft)
+	n.connectRaft()
 	if alone() {
 		n.electAtOnce()
 	}
 	return nil
 }
 
-// assembleLeaderDuties creates the leader's background components.
-func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
-	c := n.config
-	n.leadership.leveler = &leveler{
-		self: identity.ServerID(n.identity), supported: c.allowedLevel(), level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
-		submit: n.proposer.submit, rose: n.leadership.levelRose, logger: c.Logger,
+// assembleStorage creates the components that write checkpoints and compact the log, and returns
+// raft's snapshot store.
+func (n *Node) assembleStorage() *snapshots {
+	cfg := n.config
+	n.checkpoints = newCheckpointer(cfg.Checkpoints, n.replica, n.store)
+	n.appliedLog = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
+	n.compactor = &compactor{
+		log:    n.log,
+		config: cfg.Raft,
+		logger: cfg.Logger,
+		now:    time.Now,
+		pins:   map[*pin]struct{}{},
 	}
-	n.leadership.operations = query.NewRunner(n.view, n.quotas.admitting(n.checkpoints.throttled(n.proposer.submit)), clk, c.Logger)
-	n.leadership.consistencyChecker = &consistencyChecker{
-		level: n.replica.level, interval: c.ChecksumInterval, fetch: n.peerMonitor.checksums, self: identity.ServerID(n.identity), servers: n.servers,
-		position: func() uint64 { return n.replica.at().Index }, submit: n.proposer.submit, own: n.replica.checksums,
-		fatal: n.fatal, logger: c.Logger, metrics: n.metrics, triggered: make(chan struct{}, 1),
+	n.checkpoints.compact = n.compactor.compact
+	n.checkpoints.fatal = n.fatal
+	n.checkpoints.logger = cfg.Logger
+	n.checkpoints.metrics = n.metrics
+
+	n.leaderHealth = newLeaderHealth(n)
+	return &snapshots{
+		sending:     &n.leaderHealth.sending,
+		store:       n.store,
+		checkpoints: n.checkpoints,
+		compactor:   n.compactor,
+		metrics:     n.metrics,
+		dir:         cfg.DataDir,
 	}
-	n.leadership.rewinder = &rewinder{node: n, submit: n.checkpoints.throttled(n.proposer.submit), wake: make(chan struct{}, 1)}
-	n.leadership.archiver = n.newArchiver(clk, log.hold)
 }
 
-func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
-	c, votes := n.config, n.transport.receiver.votes
-	rc := raft.DefaultConfig()
-	rc.LocalID = identity.ServerID(n.identity)
-	rc.HeartbeatTimeout, rc.ElectionTimeout = c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout
-	rc.LeaderLeaseTimeout, rc.CommitTimeout = c.Raft.LeaderLeaseTimeout, c.Raft.CommitTimeout
-	rc.MaxAppendEntries = maxAppendEntries
-	rc.BatchApplyCh = true
-	rc.ShutdownOnRemove = false
-	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not
-	// raft, deletes log entries.
-	rc.SnapshotInterval = 30 * time.Second
-	rc.SnapshotThreshold = 1024
-	rc.TrailingLogs = math.MaxUint64
-	rc.NoSnapshotRestoreOnStart = true
-	rc.NoLegacyTelemetry = true
-	rc.NotifyCh = n.leadership.notify
-	rc.Logger = newRaftLogger(c.Logger)
-	if c.Bootstrap {
-		first := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: rc.LocalID, Address: n.transport.LocalAddr()}}}
-		for _, f := range c.Founders {
-			first.Servers = append(first.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(f.ServerID), Address: raft.ServerAddress(f.Address)})
-		}
-		err := raft.BootstrapCluster(rc, n.log, votes, snaps, n.transport, first)
+// assembleProposer creates the proposer, the guards of memory and disk space that admit its
+// commands, and the stores of task output.
+func (n *Node) assembleProposer(stateClock *clock.Clock) (err error) {
+	cfg := n.config
+	if n.proposer, err = newProposer(cfg.Proposals, stateClock, n.metrics); err != nil {
+		return err
+	}
+
+	n.space = disk.NewRoom(cfg.DataDir, cfg.MinFree, cfg.Now)
+	ownMemory := clusterMemory{budget: cfg.memoryBudget(), limitedBy: n.identity.NodeID}
+	n.memory = newMemoryGuard(n.replica, ownMemory)
+	n.quotas = n.memory.quotas
+	n.proposer.memory = n.memory
+	n.proposer.refreshClock = n.clockMonitor.refresh
+	n.openOutput()
+
+	n.checkpoints.free = n.space.Free
+	n.compactor.archive = archivePin{replica: n.replica, log: n.log, space: n.space, config: cfg}
+	n.leaderHealth.space = n.space
+
+	n.proposer.space = spaceCheck{n.space, n.checkpoints, n.metrics, n.leaderHealth}
+	n.proposer.timeline = n.Timeline()
+	n.proposer.whyClosed = n.leaderError
+	n.proposer.level = n.replica.level
+	return nil
+}
+
+// assembleLeadership creates n.leadership with the leader lease, the session keeper and the tickers.
+func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
+	cfg := n.config
+
+	// Members may have different timeouts. A successor may allow only for a lease of the default
+	// length, and the previous leader may have used that length.
+	lease := &leaderLease{alone: alone, length: min(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
+	overlap := max(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)
+
+	sessions := session.New(session.Member{
+		TTL:      cfg.SessionTTL,
+		Valid:    lease.valid,
+		Overlap:  overlap,
+		Read:     n.replica.read,
+		Submit:   n.proposer.submit,
+		Now:      stateClock.Now,
+		Refusal:  n.leaderError,
+		Logger:   cfg.Logger,
+		HostFile: store.Dir(cfg.DataDir).HostSessions(),
+		Expired:  n.metrics.expiredSessions,
+		Pauses:   n.metrics.pauses,
+	})
+
+	submit := n.checkpoints.throttled(n.proposer.submit)
+	n.leadership = &leadership{
+		replica:        n.replica,
+		proposer:       n.proposer,
+		clock:          stateClock,
+		clocks:         n.clockMonitor,
+		ticker:         clock.NewTicker(stateClock, submit, nil /* commands */),
+		sessions:       sessions,
+		lease:          lease,
+		fatal:          n.fatal,
+		logger:         cfg.Logger,
+		stepDown:       n.stepDown,
+		announce:       n.leaderWatch.announce,
+		leaders:        n.leaderWatch.leaders.Load,
+		pilot:          pilot{n}.run,
+		holdTimers:     cfg.HoldTimers,
+		taskIDsFromOne: cfg.TaskIDsFromOne,
+		notify:         make(chan bool, notifyBuffer),
+		first:          make(chan struct{}),
+	}
+
+	schedules := calendar.New(stateClock.Now, n.replica.read, cfg.Logger)
+	dueTicks := n.memory.limitTicks(schedules.Commands)
+	n.leadership.scheduleTicker = clock.NewTicker(stateClock, submit, n.quotas.delayTicks(dueTicks))
+}
+
+// assembleLeaderDuties creates the leader's background components.
+func (n *Node) assembleLeaderDuties(stateClock *clock.Clock, compactor *compactor) {
+	cfg := n.config
+	self := identity.ServerID(n.identity)
+	n.leadership.leveler = &leveler{
+		self:        self,
+		supported:   cfg.allowedLevel(),
+		level:       n.replica.level,
+		servers:     n.servers,
+		peerMonitor: n.peerMonitor,
+		submit:      n.proposer.submit,
+		rose:        n.leadership.levelRose,
+		logger:      cfg.Logger,
+	}
+
+	submitOperation := n.quotas.admitting(n.checkpoints.throttled(n.proposer.submit))
+	n.leadership.operations = query.NewRunner(n.view, submitOperation, stateClock, cfg.Logger)
+
+	n.leadership.consistencyChecker = &consistencyChecker{
+		level:     n.replica.level,
+		interval:  cfg.ChecksumInterval,
+		fetch:     n.peerMonitor.checksums,
+		self:      self,
+		servers:   n.servers,
+		position:  func() uint64 { return n.replica.at().Index },
+		submit:    n.proposer.submit,
+		own:       n.replica.checksums,
+		fatal:     n.fatal,
+		logger:    cfg.Logger,
+		metrics:   n.metrics,
+		triggered: make(chan struct{}, 1),
+	}
+	n.leadership.rewinder = &rewinder{
+		node:   n,
+		submit: n.checkpoints.throttled(n.proposer.submit),
+		wake:   make(chan struct{}, 1),
+	}
+	n.leadership.archiver = n.newArchiver(stateClock, compactor.hold)
+}
+
+// assembleTransport creates the transport between members.
+func (n *Node) assembleTransport(started *atomic.Pointer[raft.Raft], snapshots *snapshots) {
+	cfg := n.config
+	receiver := &receiver{
+		self:           identity.ServerID(n.identity),
+		founder:        n.founder,
+		raft:           started,
+		replica:        n.replica,
+		log:            n.log,
+		snapshots:      snapshots,
+		votes:          newVotes(n.log, n.network.Addr().String(), cfg.Raft.ElectionTimeout),
+		voterPolls:     &n.voterPolls,
+		processID:      rand.Text(),
+		addressChecked: make(chan struct{}),
+	}
+
+	n.transport = newTransport(n.network, receiver, n.metrics.appendSeconds, cfg.Logger)
+	n.compactor.restoring = n.transport.restoringFrom
+	n.transport.inFlight.Store(int64(cfg.Proposals.InFlight))
+}
+
+// connectRaft completes the components that need n.raft, once it has started.
+func (n *Node) connectRaft() {
+	n.leaderWatch.observe(n.raft)
+	n.failover = &failover{node: n}
+	n.transport.receiver.failover.Store(n.failover)
+	n.peerMonitor.raft = n.raft
+	n.clockMonitor.update()
+	n.heldStandby.Store(n.identity.Standby)
+	n.proposer.log = n.raft
+	n.leadership.raft = n.raft
+
+	lease := n.leadership.lease
+	lease.verify = n.confirmQuorum
+	lease.ackedWithin = func(d time.Duration) bool { return n.transport.ackedWithin(n.raft, d) }
+	lease.leads = func() bool { return n.raft.State() == raft.Leader }
+}
+
+// startRaft starts raft, after bootstrapping a cluster if Config.Bootstrap is set and there is no
+// state.
+func (n *Node) startRaft(machine *fsm, snapshots *snapshots) (*raft.Raft, error) {
+	cfg := n.config
+	votes := n.transport.receiver.votes
+	raftConfig := n.raftConfig()
+
+	if cfg.Bootstrap {
+		voters := n.firstVoters(raftConfig.LocalID)
+		err := raft.BootstrapCluster(raftConfig, n.log, votes, snapshots, n.transport, voters)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 			return nil, errors.Join(fmt.Errorf("bootstrap: %w", err), n.transport.Close())
 		}
 	}
-	r, err := raft.NewRaft(rc, machine, n.log, votes, snaps, n.transport)
+
+	started, err := raft.NewRaft(raftConfig, machine, n.log, votes, snapshots, n.transport)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), n.transport.Close())
 	}
-	for _, s := range r.GetConfiguration().Configuration().Servers {
-		if c.RaftAddr == inprocess.Addr && s.ID != rc.LocalID { // the other members could not reach this one
-			err := fmt.Errorf("data directory %s belongs to a cluster with other members: start it with 'rowlock server'", c.DataDir)
-			return nil, errors.Join(err, r.Shutdown().Error())
+
+	// Other members could not reach a member that listens only within its process.
+	for _, server := range started.GetConfiguration().Configuration().Servers {
+		if cfg.RaftAddr == inprocess.Addr && server.ID != raftConfig.LocalID {
+			err := fmt.Errorf(
+				"data directory %s belongs to a cluster with other members: start it with 'rowlock server'",
+				cfg.DataDir)
+			return nil, errors.Join(err, started.Shutdown().Error())
 		}
 	}
-	votes.observe(r)
-	return r, nil
+
+	votes.observe(started)
+	return started, nil
+}
+
+// raftConfig returns the configuration of the raft library.
+func (n *Node) raftConfig() *raft.Config {
+	cfg := raft.DefaultConfig()
+	cfg.LocalID = identity.ServerID(n.identity)
+	cfg.HeartbeatTimeout = n.config.Raft.HeartbeatTimeout
+	cfg.ElectionTimeout = n.config.Raft.ElectionTimeout
+	cfg.LeaderLeaseTimeout = n.config.Raft.LeaderLeaseTimeout
+	cfg.CommitTimeout = n.config.Raft.CommitTimeout
+	cfg.MaxAppendEntries = maxAppendEntries
+	cfg.BatchApplyCh = true
+	cfg.ShutdownOnRemove = false
+
+	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not
+	// raft, deletes log entries.
+	cfg.SnapshotInterval = 30 * time.Second
+	cfg.SnapshotThreshold = 1024
+	cfg.TrailingLogs = math.MaxUint64
+	cfg.NoSnapshotRestoreOnStart = true // loadReplica has loaded the state
+
+	cfg.NoLegacyTelemetry = true
+	cfg.NotifyCh = n.leadership.notify
+	cfg.Logger = newRaftLogger(n.config.Logger)
+	return cfg
+}
+
+// firstVoters returns the configuration of a new cluster: this member and Config.Founders.
+func (n *Node) firstVoters(self raft.ServerID) raft.Configuration {
+	servers := []raft.Server{{Suffrage: raft.Voter, ID: self, Address: n.transport.LocalAddr()}}
+	for _, founder := range n.config.Founders {
+		servers = append(servers, raft.Server{
+			Suffrage: raft.Voter,
+			ID:       raft.ServerID(founder.ServerID),
+			Address:  raft.ServerAddress(founder.Address),
+		})
+	}
+	return raft.Configuration{Servers: servers}
 }
 
 // electAtOnce makes the only voter start an election without waiting for a heartbeat timeout. It
 // shortens the timeout slightly, which causes raft to check its heartbeat timer immediately.
 func (n *Node) electAtOnce() {
-	rc := n.raft.ReloadableConfig()
-	rc.HeartbeatTimeout -= time.Millisecond
-	if err := n.raft.ReloadConfig(rc); err != nil { // the election then starts after the normal timeout
+	cfg := n.raft.ReloadableConfig()
+	cfg.HeartbeatTimeout -= time.Millisecond
+	if err := n.raft.ReloadConfig(cfg); err != nil {
+		// The election then starts after the normal timeout.
 		n.config.Logger.Debug("cannot start an early election", "error", err)
 	}
 }
@@ -294,11 +523,11 @@ func (n *Node) electAtOnce() {
 // other server can lead.
 func isOnlyVoter(r *raft.Raft, id raft.ServerID) bool {
 	alone := false
-	for _, s := range r.GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter {
+	for _, server := range r.GetConfiguration().Configuration().Servers {
+		if server.Suffrage != raft.Voter {
 			continue
 		}
-		if s.ID != id {
+		if server.ID != id {
 			return false
 		}
 		alone = true

@@ -34,13 +34,16 @@ type Member struct {
 	TTL     time.Duration // how long a session lives without a renewal
 	Valid   func() bool   // whether the leader lease holds
 	Overlap time.Duration // how long after this member's election the previous leader's lease can hold
+
 	Read    func(fn func(*task.Machine))
-	Submit  func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	Submit  func(commands []task.Command, urgent bool, done func([]task.Result, error))
 	Now     func() task.Time // returns the current state time
 	Refusal func() error     // returns the error for a renewal while this member is not the leader
 	Logger  *slog.Logger
+
 	// HostFile is where Host lists the sessions of this process for the next one. It may be empty.
 	HostFile string
+
 	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended
 	// because renewals could not arrive.
 	Expired, Pauses prometheus.Counter
@@ -80,33 +83,36 @@ type Keeper struct {
 
 // session is the leader's record of one worker session.
 type session struct {
-	ttl       time.Duration // fullTTL, unless renewer has been revoked
-	fullTTL   time.Duration
-	renewer   string    // see renewer.go
-	local     bool      // see local.go
-	hosted    bool      // its worker runs in this process
-	polls     int       // requests that are waiting; see Hold
+	ttl     time.Duration // fullTTL, unless renewer has been revoked
+	fullTTL time.Duration
+
+	renewer string // see renewer.go
+	local   bool   // see local.go
+	hosted  bool   // its worker runs in this process
+	polls   int    // requests that are waiting; see Hold
+
 	beat      time.Time // time of the last renewal
 	deadline  time.Time
 	expiring  bool // expiry has been proposed, or is about to be
-	proposing bool
-	silent    bool                // marked as silent in the log, or about to be
-	heard     bool                // renewed since it was marked as silent
-	started   map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
-	pause     Pause
+	proposing bool // a proposal of the expiry is in progress
+
+	silent  bool                // marked as silent in the log, or about to be
+	heard   bool                // renewed since it was marked as silent
+	started map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
+	pause   Pause
 }
 
 // New returns a Keeper that is inactive until Lead is called.
-func New(m Member) *Keeper {
-	return &Keeper{member: m, wake: make(chan struct{}, 1)}
+func New(member Member) *Keeper {
+	return &Keeper{member: member, wake: make(chan struct{}, 1)}
 }
 
 // TTL returns how long a session lives without a renewal, unless it has its own TTL.
 func (s *Keeper) TTL() time.Duration { return s.member.TTL }
 
 // TTLOf returns how long a session lives without a renewal: its own TTL, or else the default.
-func (s *Keeper) TTLOf(of *task.Session) time.Duration {
-	return cmp.Or(time.Duration(of.TTL)*time.Microsecond, s.member.TTL)
+func (s *Keeper) TTLOf(stored *task.Session) time.Duration {
+	return cmp.Or(time.Duration(stored.TTL)*time.Microsecond, s.member.TTL)
 }
 
 // Renew extends a session by one TTL from now.
@@ -118,17 +124,20 @@ func (s *Keeper) Renew(id uint64) error {
 	if known || err != nil {
 		return err
 	}
+
 	var stored task.Session
 	open := false
 	s.member.Read(func(m *task.Machine) { stored, open = m.Session(id) })
 	if !open {
 		return ErrUnknown
 	}
+
 	s.track(&stored)
 	_, err = s.renew(id)
 	return err
 }
 
+// renew renews a session if the Keeper tracks it, and reports whether it does.
 func (s *Keeper) renew(id uint64) (known bool, err error) {
 	valid := s.member.Valid()
 	s.mu.Lock()
@@ -136,17 +145,19 @@ func (s *Keeper) renew(id uint64) (known bool, err error) {
 	if !s.leading || !valid {
 		return false, s.member.Refusal()
 	}
-	x := s.all[id]
+
+	session := s.all[id]
 	switch {
-	case x == nil:
+	case session == nil:
 		return false, nil
-	case x.expiring:
+	case session.expiring:
 		return true, ErrUnknown
 	}
-	x.renew(time.Now())
+	session.renew(time.Now())
 	return true, nil
 }
 
+// renew records a renewal. It never moves the deadline back.
 func (x *session) renew(now time.Time) {
 	x.beat = now
 	x.heard = x.silent
@@ -159,19 +170,26 @@ func (x *session) renew(now time.Time) {
 func (s *Keeper) Opened(id uint64) { s.track(&task.Session{ID: id}) }
 
 // track starts tracking a session, with a full TTL.
-func (s *Keeper) track(of *task.Session) {
+func (s *Keeper) track(stored *task.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leading && s.all[of.ID] == nil {
-		s.all[of.ID] = s.fresh(of, time.Now())
+	if s.leading && s.all[stored.ID] == nil {
+		s.all[stored.ID] = s.fresh(stored, time.Now())
 		s.signal()
 	}
 }
 
-func (s *Keeper) fresh(of *task.Session, now time.Time) *session {
-	ttl := s.TTLOf(of)
+// fresh returns the record of a session that has a full TTL from now.
+func (s *Keeper) fresh(stored *task.Session, now time.Time) *session {
+	ttl := s.TTLOf(stored)
 	return &session{
-		ttl: ttl, fullTTL: ttl, renewer: of.Renewer, local: of.Local, beat: now, deadline: now.Add(ttl), started: map[uint64]struct{}{},
+		ttl:      ttl,
+		fullTTL:  ttl,
+		renewer:  stored.Renewer,
+		local:    stored.Local,
+		beat:     now,
+		deadline: now.Add(ttl),
+		started:  map[uint64]struct{}{},
 	}
 }
 
@@ -179,16 +197,18 @@ func (s *Keeper) fresh(of *task.Session, now time.Time) *session {
 // expires, each of those tasks counts a worker death.
 func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	s.mu.Lock()
-	x := s.all[id]
-	if x == nil {
+	session := s.all[id]
+	if session == nil {
 		s.mu.Unlock()
 		return
 	}
-	for _, t := range tokens {
-		x.started[t] = struct{}{}
+
+	for _, token := range tokens {
+		session.started[token] = struct{}{}
 	}
-	prune := len(x.started) >= pruneStarted
+	prune := len(session.started) >= pruneStarted
 	s.mu.Unlock()
+
 	if prune {
 		s.prune(id)
 	}
@@ -202,12 +222,13 @@ func (s *Keeper) prune(id uint64) {
 			live[l.Token] = struct{}{}
 		}
 	})
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.all[id]; x != nil {
-		for t := range x.started {
-			if _, ok := live[t]; !ok {
-				delete(x.started, t)
+	if session := s.all[id]; session != nil {
+		for token := range session.started {
+			if _, ok := live[token]; !ok {
+				delete(session.started, token)
 			}
 		}
 	}
@@ -218,8 +239,8 @@ func (s *Keeper) prune(id uint64) {
 func (s *Keeper) LastBeat(id uint64) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.all[id]; x != nil {
-		return x.beat
+	if session := s.all[id]; session != nil {
+		return session.beat
 	}
 	return time.Time{}
 }
@@ -229,7 +250,8 @@ func (s *Keeper) LastBeat(id uint64) time.Time {
 func (s *Keeper) Lead(term uint64) {
 	var open []task.Session
 	s.member.Read(func(m *task.Machine) { open = m.Sessions() })
-	state := s.member.Now()
+	stateTime := s.member.Now()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -237,13 +259,15 @@ func (s *Keeper) Lead(term uint64) {
 	s.term = term
 	s.lastCheck = now
 	s.all = make(map[uint64]*session, len(open))
+
 	for i := range open {
-		x := s.fresh(&open[i], now)
+		session := s.fresh(&open[i], now)
 		if since := open[i].SilentSince; since != 0 {
-			x.inherit(now, time.Duration(state-since)*time.Microsecond, x.ttl)
+			session.inherit(now, time.Duration(stateTime-since)*time.Microsecond, session.ttl)
 		}
-		x.deadline = x.deadline.Add(s.member.Overlap + rand.N(s.member.TTL/spreadDivisor))
-		s.all[open[i].ID] = x
+		spread := rand.N(s.member.TTL / spreadDivisor)
+		session.deadline = session.deadline.Add(s.member.Overlap + spread)
+		s.all[open[i].ID] = session
 	}
 }
 
@@ -251,17 +275,21 @@ func (s *Keeper) Lead(term uint64) {
 func (s *Keeper) Follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.leading, s.all = false, nil
+	s.leading = false
+	s.all = nil
 }
 
 // Applied records the sessions that an entry opened or closed. If this leader proposed the entry,
 // own and results are its commands and their results.
 func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uint64) {
-	for i, c := range own {
-		if open, ok := task.Inner(c).(*task.OpenSession); ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
-			s.track(&task.Session{ID: uint64(results[i].Items[0].ID), TTL: open.TTL, Local: open.Local})
+	for i, cmd := range own {
+		open, ok := task.Inner(cmd).(*task.OpenSession)
+		if ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
+			id := uint64(results[i].Items[0].ID)
+			s.track(&task.Session{ID: id, TTL: open.TTL, Local: open.Local})
 		}
 	}
+
 	if len(closed) == 0 {
 		return
 	}
@@ -272,6 +300,7 @@ func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uin
 	}
 }
 
+// signal wakes Run, without blocking.
 func (s *Keeper) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -312,25 +341,33 @@ func (s *Keeper) check() time.Duration {
 	if !s.member.Valid() {
 		return step
 	}
-	marks, revoked := s.mayMark(), s.revokedRenewers()
+
+	// Neither may be called under s.mu: one reads the machine, and the other takes the lock.
+	mayMark := s.mayMark()
+	revoked := s.revokedRenewers()
+
 	now := time.Now()
 	s.mu.Lock()
 	if !s.leading {
 		s.mu.Unlock()
 		return step
 	}
+
 	if gap := now.Sub(s.lastCheck); gap > 2*step {
 		s.extendDeadlines(now, gap)
 	}
 	s.lastCheck = now
 	s.shorten(revoked, now.Add(-step)) // they were still valid at the previous check
+
 	wait, due := s.due(now, step)
 	var changed []task.Silence
-	if marks {
+	if mayMark {
 		changed = s.silenceChanges(now)
 	}
-	term, dispatcher := s.term, s.dispatcher
+	term := s.term
+	dispatcher := s.dispatcher
 	s.mu.Unlock()
+
 	if len(changed) > 0 {
 		s.mark(term, changed)
 	}
@@ -348,10 +385,12 @@ func (s *Keeper) check() time.Duration {
 // must hold s.mu.
 func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	s.member.Pauses.Inc()
-	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions", "gap", gap, "sessions", len(s.all))
-	for _, x := range s.all {
-		if !x.expiring {
-			x.deadline = later(x.deadline.Add(gap), now.Add(min(x.ttl, s.member.TTL)/3))
+	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions",
+		"gap", gap, "sessions", len(s.all))
+	for _, session := range s.all {
+		if !session.expiring {
+			earliest := now.Add(min(session.ttl, s.member.TTL) / 3)
+			session.deadline = later(session.deadline.Add(gap), earliest)
 		}
 	}
 }
@@ -361,20 +400,22 @@ func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 // s.mu.
 func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
 	wait = step
-	for id, x := range s.all {
-		if x.polls > 0 && !x.expiring {
-			x.renew(now)
+	for id, session := range s.all {
+		if session.polls > 0 && !session.expiring {
+			session.renew(now)
 		}
-		left := x.deadline.Sub(now)
+
+		left := session.deadline.Sub(now)
 		switch {
-		case x.proposing:
+		case session.proposing:
 		case left > 0:
 			wait = min(wait, left)
 		case len(due) < expireBatch:
-			x.expiring, x.proposing = true, true
+			session.expiring = true
+			session.proposing = true
 			due = append(due, id)
 		default:
-			wait = 0
+			wait = 0 // the batch is full, so check again at once
 		}
 	}
 	return wait, due
@@ -383,26 +424,30 @@ func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due
 // expire proposes the expiry of sessions. The command lists their started leases, which count as
 // worker deaths.
 func (s *Keeper) expire(ids []uint64) {
-	c := &task.ExpireSessions{Sessions: make([]task.Expiry, len(ids))}
+	cmd := &task.ExpireSessions{Sessions: make([]task.Expiry, len(ids))}
 	leases := make([][]task.LeaseRef, len(ids))
 	s.member.Read(func(m *task.Machine) {
 		for i, id := range ids {
 			leases[i] = m.SessionLeases(id)
 		}
 	})
+
 	s.mu.Lock()
-	c.Term = s.term
+	cmd.Term = s.term
 	for i, id := range ids {
-		c.Sessions[i].Session = id
-		x := s.all[id]
-		if x == nil {
+		cmd.Sessions[i].Session = id
+		session := s.all[id]
+		if session == nil {
 			continue // already closed, as the command's result will report
 		}
-		c.Sessions[i].Started = x.startedOf(leases[i])
+		cmd.Sessions[i].Started = session.startedOf(leases[i])
 	}
 	s.mu.Unlock()
+
 	s.member.Logger.Info("expiring worker sessions", "sessions", ids)
-	s.member.Submit([]task.Command{c}, true, func(rs []task.Result, err error) { s.expired(c, rs, err) })
+	s.member.Submit([]task.Command{cmd}, true /* urgent */, func(results []task.Result, err error) {
+		s.expired(cmd, results, err)
+	})
 }
 
 // startedOf returns the tokens of the leases whose tasks have started.
@@ -417,18 +462,18 @@ func (x *session) startedOf(leases []task.LeaseRef) (tokens []uint64) {
 
 // expired handles the result of an expiry. A failed expiry is proposed again later. The session
 // cannot be renewed in the meantime, because the first proposal may still be applied.
-func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
+func (s *Keeper) expired(cmd *task.ExpireSessions, results []task.Result, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range c.Sessions {
-		if err == nil && rs[0].Code == task.OK {
+	for i := range cmd.Sessions {
+		if err == nil && results[0].Code == task.OK {
 			s.member.Expired.Inc()
-			delete(s.all, c.Sessions[i].Session)
+			delete(s.all, cmd.Sessions[i].Session)
 			continue
 		}
-		if x := s.all[c.Sessions[i].Session]; x != nil {
-			x.proposing = false
-			x.deadline = time.Now().Add(s.member.TTL / checksPerTTL)
+		if session := s.all[cmd.Sessions[i].Session]; session != nil {
+			session.proposing = false
+			session.deadline = time.Now().Add(s.member.TTL / checksPerTTL)
 		}
 	}
 }
@@ -462,47 +507,51 @@ func (s *Keeper) mayMark() (may bool) {
 // silenceChanges returns the sessions that have become silent, or have been renewed again, since
 // the last mark. The caller must hold s.mu.
 func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
-	var list []task.Silence
-	for id, x := range s.all {
-		silence := x.silence(now, x.ttl)
+	var changes []task.Silence
+	for id, session := range s.all {
+		silence := session.silence(now, session.ttl)
+		overdueAfter := session.ttl/beatsPerTTL + s.member.TTL/checksPerTTL
 		change := task.Silence{Session: id}
 		switch {
-		case x.expiring:
+		case session.expiring:
 			continue
-		case x.silent && x.heard:
-		case !x.silent && silence > x.ttl/beatsPerTTL+s.member.TTL/checksPerTTL:
+		case session.silent && session.heard:
+			change.For = 0 // heartbeats have resumed
+		case !session.silent && silence > overdueAfter:
 			change.For = silence.Microseconds()
 		default:
 			continue
 		}
-		x.silent, x.heard = !x.silent, false
-		list = append(list, change)
-		if len(list) == expireBatch {
+
+		session.silent = !session.silent
+		session.heard = false
+		changes = append(changes, change)
+		if len(changes) == expireBatch {
 			break
 		}
 	}
-	return list
+	return changes
 }
 
 // mark proposes the changes in silence.
-func (s *Keeper) mark(term uint64, list []task.Silence) {
-	c := &task.MarkSilent{Term: term, Silences: list}
-	s.member.Submit([]task.Command{c}, true, func(rs []task.Result, err error) {
-		if err != nil || rs[0].Code != task.OK {
-			s.unmark(list)
+func (s *Keeper) mark(term uint64, changes []task.Silence) {
+	cmd := &task.MarkSilent{Term: term, Silences: changes}
+	s.member.Submit([]task.Command{cmd}, true /* urgent */, func(results []task.Result, err error) {
+		if err != nil || results[0].Code != task.OK {
+			s.unmark(changes)
 		}
 	})
 }
 
 // unmark reverts the local flags after a MarkSilent command has failed, so that the next check
 // proposes the changes again.
-func (s *Keeper) unmark(list []task.Silence) {
+func (s *Keeper) unmark(changes []task.Silence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, change := range list {
-		if x := s.all[change.Session]; x != nil {
-			x.silent = change.For == 0
-			x.heard = x.silent
+	for _, change := range changes {
+		if session := s.all[change.Session]; session != nil {
+			session.silent = change.For == 0
+			session.heard = session.silent
 		}
 	}
 }
