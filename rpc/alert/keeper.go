@@ -16,6 +16,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the Keeper's loop. Each Look takes every alert through the same steps: causes finds
+// the conditions that hold, update compares them with the causes in the alert's record (record.go),
+// and deliver tells the receiver of the differences (webhook.go). process commits the record before
+// and after the delivery.
+
 // Member is the part of the node that the keeper uses.
 type Member interface {
 	node.State
@@ -60,7 +65,7 @@ type Keeper struct {
 	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when
 	// leadership is lost.
 	seen map[string]map[string]time.Time
-	// overflows is by alert, and is reset likewise.
+	// overflows has the overflow of each alert. It is reset when leadership is lost.
 	overflows map[string]*overflow
 
 	openMu sync.Mutex  // guards open
@@ -68,8 +73,8 @@ type Keeper struct {
 }
 
 // New returns a Keeper.
-func New(n Member, now func() time.Time, logger *slog.Logger) *Keeper {
-	return &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{}, nil)}
+func New(member Member, now func() time.Time, logger *slog.Logger) *Keeper {
+	return &Keeper{node: member, now: now, logger: logger, sender: newSender(Credentials{}, nil)}
 }
 
 // Run calls Look at the given interval until ctx is done.
@@ -91,122 +96,171 @@ func (k *Keeper) Run(ctx context.Context, every time.Duration) {
 func (k *Keeper) Look(ctx context.Context) {
 	k.lookMu.Lock()
 	defer k.lookMu.Unlock()
-	open := k.takeOpen() // first, so that the documents are at least as new
+
+	// Take the open incidents first, so that the documents are at least as new.
+	open := k.takeOpen()
 	var documents []task.Document
 	k.node.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
 	if len(documents)+len(open) == 0 {
 		k.samples = nil
 		return
 	}
-	const step = 500
-	var queues []task.QueueMeter
-	for from, more := uint32(0), true; more; more = from != 0 {
-		k.node.Machine(func(m *task.Machine) { queues, from = m.MeterQueues(queues, from, step) })
-	}
+
+	queues := k.meterQueues()
 	now := k.now()
 	k.samples.record(now, queues)
 	if !k.node.Serving() {
-		k.seen, k.overflows = nil, nil
+		k.seen = nil
+		k.overflows = nil
 		return
 	}
+
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
-	var records []*Record
-	before, overflows := k.seen, k.overflows
-	k.seen, k.overflows = map[string]map[string]time.Time{}, map[string]*overflow{}
-	for i := range documents {
-		r, err := Parse(&documents[i])
-		if err != nil {
-			k.logger.Error("cannot read an alert record; the alert never fires", "alert", documents[i].Name, "error", err)
-			continue
-		}
-		seen := map[string]time.Time{}
-		for _, c := range r.Causes {
-			seen[c.ID] = now
-			if at, ok := before[r.Name][c.ID]; ok && at.Before(now) {
-				seen[c.ID] = at
-			}
-		}
-		k.seen[r.Name], k.overflows[r.Name] = seen, cmp.Or(overflows[r.Name], &overflow{})
-		records = append(records, &r)
-	}
+	records := k.loadRecords(documents, now)
 	k.lookAtWarnings(ctx, records, queues)
-	k.resolveAbandoned(ctx, open, records, now) // first, because an alert that was created again may reopen the same incidents
+
+	// This precedes process, because an alert that was created again may reopen the same incidents.
+	k.resolveAbandoned(ctx, open, records, now)
+
 	var group sync.WaitGroup
-	for _, r := range records {
+	for _, record := range records {
 		group.Go(func() {
-			if err := k.process(ctx, r, k.seen[r.Name], queues, now); err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
-				k.logger.Warn("an alert is delayed", "alert", r.Name, "error", err)
+			err := k.process(ctx, record, k.seen[record.Name], queues, now)
+			if err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
+				k.logger.Warn("an alert is delayed", "alert", record.Name, "error", err)
 			}
-			k.remember(r, now)
+			k.remember(record, now)
 		})
 	}
 	group.Wait()
 }
 
-// process updates an alert's causes, and sends a notification if one is due.
-func (k *Keeper) process(ctx context.Context, r *Record, seen map[string]time.Time, queues []task.QueueMeter, now time.Time) error {
-	// An earlier version does not set Checked, and a rewind of the time leaves it in the future.
-	reset := len(r.Schedules) > 0 && (r.Checked == 0 || r.Checked > max(k.checked, now.UnixMicro()))
-	if reset {
-		r.Checked = k.checked
+// meterQueues measures all queues. It does so in steps, and releases the state's lock in between.
+func (k *Keeper) meterQueues() (queues []task.QueueMeter) {
+	const step = 500
+	var from uint32
+	for {
+		k.node.Machine(func(m *task.Machine) { queues, from = m.MeterQueues(queues, from, step) })
+		if from == 0 {
+			return queues
+		}
 	}
-	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
-	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
-	r.Checked = max(r.Checked, k.checked)
-	found, recounted := k.overflows[r.Name].admit(r, found, now.UnixMicro())
-	r.announce(found, now)
-	changed := k.update(r, seen, found, now)
-	repeat := r.repeat(found, now)
-	if changed || r.Due == "" && (repeat || slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.New })) {
-		r.Due = r.notificationID(now)
-	}
-	if r.Due == "" && !ended && !reset && !recounted {
-		return nil
-	}
-	// Commit before sending. Only the current leader can commit, so only one member sends.
-	if err := k.put(ctx, r); err != nil || r.Due == "" {
-		return err
-	}
-	if err := k.deliver(ctx, r, found, now); err == nil {
-		r.Due = ""
-		r.Shared = false
-		r.Problem = ""
-		r.SentAt = now.UTC().Truncate(time.Second)
-	} else if r.Problem != err.Error() {
-		k.logger.Warn("cannot deliver an alert notification; retrying", "alert", r.Name, "webhook", r.Webhook(), "error", err)
-		r.Problem = err.Error()
-	}
-	return k.put(ctx, r)
 }
 
-// deliver sends the notification that is due, and notes in r the changes that the receiver has
-// accepted.
-func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time.Time) error {
+// loadRecords parses the alerts. It rebuilds k.seen and k.overflows, so that they keep only the
+// alerts and causes that still exist.
+func (k *Keeper) loadRecords(documents []task.Document, now time.Time) (records []*Record) {
+	oldSeen := k.seen
+	oldOverflows := k.overflows
+	k.seen = map[string]map[string]time.Time{}
+	k.overflows = map[string]*overflow{}
+
+	for i := range documents {
+		record, err := Parse(&documents[i])
+		if err != nil {
+			k.logger.Error("cannot read an alert record; the alert never fires",
+				"alert", documents[i].Name, "error", err)
+			continue
+		}
+
+		seen := map[string]time.Time{}
+		for _, cause := range record.Causes {
+			seen[cause.ID] = now
+			if at, ok := oldSeen[record.Name][cause.ID]; ok && at.Before(now) {
+				seen[cause.ID] = at
+			}
+		}
+		k.seen[record.Name] = seen
+		k.overflows[record.Name] = cmp.Or(oldOverflows[record.Name], &overflow{})
+		records = append(records, &record)
+	}
+	return records
+}
+
+// process updates an alert's causes, and sends a notification if one is due.
+func (k *Keeper) process(
+	ctx context.Context,
+	record *Record,
+	seen map[string]time.Time,
+	queues []task.QueueMeter,
+	now time.Time,
+) error {
+	// An earlier version does not set Checked, and a rewind of the time leaves it in the future.
+	badChecked := record.Checked == 0 || record.Checked > max(k.checked, now.UnixMicro())
+	reset := len(record.Schedules) > 0 && badChecked
+	if reset {
+		record.Checked = k.checked
+	}
+
+	found := append(k.causes(record, queues, now), k.scheduleCauses(record, now)...)
+	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
+	record.Checked = max(record.Checked, k.checked)
+	found, recounted := k.overflows[record.Name].admit(record, found, now.UnixMicro())
+	record.announce(found, now)
+
+	changed := k.update(record, seen, found, now)
+	repeat := record.repeat(found, now)
+	isNew := func(c Cause) bool { return c.New }
+	if changed || (record.Due == "" && (repeat || slices.ContainsFunc(record.Causes, isNew))) {
+		record.Due = record.notificationID(now)
+	}
+	if record.Due == "" && !ended && !reset && !recounted {
+		return nil
+	}
+
+	// Commit before sending. Only the current leader can commit, so only one member sends.
+	err := k.put(ctx, record)
+	if err != nil || record.Due == "" {
+		return err
+	}
+
+	if err := k.deliver(ctx, record, found, now); err == nil {
+		record.Due = ""
+		record.Shared = false
+		record.Problem = ""
+		record.SentAt = now.UTC().Truncate(time.Second)
+	} else if record.Problem != err.Error() {
+		k.logger.Warn("cannot deliver an alert notification; retrying",
+			"alert", record.Name, "webhook", record.Webhook(), "error", err)
+		record.Problem = err.Error()
+	}
+	return k.put(ctx, record)
+}
+
+// deliver sends the notification that is due, and notes in the record the changes that the receiver
+// has accepted.
+func (k *Keeper) deliver(ctx context.Context, record *Record, found []Cause, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout) // the next Look waits for this one
 	defer cancel()
-	current := r.observed(found)
+
+	current := record.observed(found)
 	current.dashboard = k.dashboard
 	k.addEvidence(ctx, current)
 	k.addAcknowledgements(current)
-	for _, m := range current.messages(k.node.Status().ClusterID, now) {
-		if err := r.send(ctx, k.sender, m); err != nil {
+
+	for _, notification := range current.messages(k.node.Status().ClusterID, now) {
+		if err := record.send(ctx, k.sender, notification); err != nil {
 			return err
 		}
-		for _, c := range m.Causes {
-			sent := find(r.Causes, c.ID)
-			switch f := find(found, c.ID); {
-			case f == nil:
-			case c.Condition != omitted:
-				sent.Latest = f.Latest
+
+		for _, cause := range notification.Causes {
+			sent := find(record.Causes, cause.ID)
+			switch observed := find(found, cause.ID); {
+			case observed == nil:
+			case cause.Condition != omitted:
+				sent.Latest = observed.Latest
 			case sent.New: // otherwise, the message may not have named the new members
 				sent.Latest = now.UnixMicro()
-				sent.Members = f.Members
-				sent.Reason = f.Reason
+				sent.Members = observed.Members
+				sent.Reason = observed.Reason
 			}
-			sent.New, sent.SentAt = false, now.UTC().Truncate(time.Second)
+			sent.New = false
+			sent.SentAt = now.UTC().Truncate(time.Second)
 		}
-		r.Causes = filter(r.Causes, func(c Cause) bool { return find(m.Resolved, c.ID) == nil })
+		record.Causes = filter(record.Causes, func(c Cause) bool {
+			return find(notification.Resolved, c.ID) == nil
+		})
 	}
 	return nil
 }
@@ -214,110 +268,148 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 // update adds and resolves an alert's causes, and reports whether it did either. A cause fires for
 // at least ResolveDelay after its delivery, because Alertmanager notifies nobody of an alert that
 // ends at once.
-func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now time.Time) (changed bool) {
-	for _, f := range found {
-		switch c := find(r.Causes, f.ID); {
-		case c == nil:
-			f.New, changed = true, true
-			r.Causes = append(r.Causes, f)
-		case c.Over:
-			f.Queue = c.Queue // the queue is one of Alertmanager's labels
-			f.New = true
+func (k *Keeper) update(
+	record *Record,
+	seen map[string]time.Time,
+	found []Cause,
+	now time.Time,
+) (changed bool) {
+	// Add the causes that have begun, and note how recently the others held.
+	for _, observed := range found {
+		switch cause := find(record.Causes, observed.ID); {
+		case cause == nil:
+			observed.New = true
+			record.Causes = append(record.Causes, observed)
 			changed = true
-			*c = f
-		case f.until == 0:
-			seen[f.ID] = now
-		case f.until > seen[f.ID].UnixMicro():
-			seen[f.ID] = time.UnixMicro(f.until)
+		case cause.Over:
+			observed.Queue = cause.Queue // the queue is one of Alertmanager's labels
+			observed.New = true
+			*cause = observed
+			changed = true
+		case observed.until == 0:
+			seen[observed.ID] = now
+		case observed.until > seen[observed.ID].UnixMicro():
+			seen[observed.ID] = time.UnixMicro(observed.until)
 		}
 	}
-	for i := range r.Causes {
-		c := &r.Causes[i]
-		replaced := c.Schedule != "" && slices.ContainsFunc(found, func(f Cause) bool { return f.Schedule == c.Schedule && f.ID != c.ID })
-		acknowledged := k.acknowledged[c.Schedule] && find(found, c.ID) == nil
-		switch unknown := c.Condition == FailureRate && k.samples.incomplete(now) || k.verdicts[c.Condition].Unknown; {
-		case c.New || unknown:
-			seen[c.ID] = now
-		case !c.Over && (replaced || acknowledged || now.Sub(seen[c.ID]) >= ResolveDelay):
-			c.Over, changed = true, true
+
+	// Resolve the causes that have not held for ResolveDelay. A schedule's cause is resolved at once
+	// if another has replaced it or it is acknowledged.
+	for i := range record.Causes {
+		cause := &record.Causes[i]
+		replaced := cause.Schedule != "" && slices.ContainsFunc(found, func(other Cause) bool {
+			return other.Schedule == cause.Schedule && other.ID != cause.ID
+		})
+		acknowledged := k.acknowledged[cause.Schedule] && find(found, cause.ID) == nil
+		rateUnknown := cause.Condition == FailureRate && k.samples.incomplete(now)
+		unknown := rateUnknown || k.verdicts[cause.Condition].Unknown
+
+		switch {
+		case cause.New || unknown:
+			seen[cause.ID] = now
+		case !cause.Over && (replaced || acknowledged || now.Sub(seen[cause.ID]) >= ResolveDelay):
+			cause.Over = true
+			changed = true
 		}
 	}
 	return changed
 }
 
 // causes returns the conditions that hold now, sorted by queue name.
-func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
-	if len(r.Queues) == 0 || slices.Contains(r.Queues, "*") {
+func (k *Keeper) causes(record *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
+	if len(record.Queues) == 0 || slices.Contains(record.Queues, "*") {
 		found = append(k.clockCauses(now), k.backupCauses(now)...)
 	}
+
 	for i := range queues {
-		q := &queues[i]
-		if !r.covers(q.Name) {
+		queue := &queues[i]
+		if !record.covers(queue.Name) {
 			continue
 		}
 		add := func(condition string, value float64) {
-			found = append(found, Cause{Queue: q.Name, Condition: condition, Value: value, Since: now.UTC().Truncate(time.Second)})
+			found = append(found, Cause{
+				Queue:     queue.Name,
+				Condition: condition,
+				Value:     value,
+				Since:     now.UTC().Truncate(time.Second),
+			})
 		}
-		if r.FailureRate != nil {
-			if rate, ok := k.samples.failureRate(q, k.breakerTasks(q)); ok && rate > *r.FailureRate {
+
+		if record.FailureRate != nil {
+			rate, ok := k.samples.failureRate(queue, k.breakerTasks(queue))
+			if ok && rate > *record.FailureRate {
 				add(FailureRate, rate)
 			}
 		}
-		if r.Age != nil {
-			if age := k.oldestAge(q, *r.Age, now); age.Seconds() > *r.Age {
+		if record.Age != nil {
+			if age := k.oldestAge(queue, *record.Age, now); age.Seconds() > *record.Age {
 				add(Age, age.Truncate(time.Second).Seconds())
 			}
 		}
-		if n := q.Live[task.DeadLetter]; r.DeadLetters != nil && n > *r.DeadLetters {
-			add(DeadLetters, float64(n))
+		count := queue.Live[task.DeadLetter]
+		if record.DeadLetters != nil && count > *record.DeadLetters {
+			add(DeadLetters, float64(count))
 		}
-		if r.QueueWarnings {
-			found = append(found, k.warningCauses(q.Name, now)...)
+		if record.QueueWarnings {
+			found = append(found, k.warningCauses(queue.Name, now)...)
 		}
 	}
+
 	slices.SortStableFunc(found, func(a, b Cause) int { return strings.Compare(a.Queue, b.Queue) })
 	return found
 }
 
 // put writes a record unless it has changed since it was read or last written, and updates its
 // revision.
-func (k *Keeper) put(ctx context.Context, r *Record) error {
-	c, err := r.Put(r.revision)
+func (k *Keeper) put(ctx context.Context, record *Record) error {
+	cmd, err := record.Put(record.revision)
 	if err != nil {
 		return err
 	}
-	res, err := node.Propose(ctx, k.node, c, true)
+
+	result, err := node.Propose(ctx, k.node, cmd, true /* urgent */)
 	if err != nil {
 		return err
 	}
-	if err := res.Items[0].Code.Err(); err != nil {
+	if err := result.Items[0].Code.Err(); err != nil {
 		return err
 	}
-	r.revision = res.Items[0].Other
+	record.revision = result.Items[0].Other
 	return nil
 }
 
 // Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes
 // a cause, which Look resolves.
-func (k *Keeper) Test(ctx context.Context, r *Record) error {
-	r.dashboard = k.dashboard
-	m := r.message(test, k.node.Status().ClusterID, k.now())
-	m.ID = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
-	if err := r.send(ctx, k.sender, m); err != nil || r.Format != FormatPagerDuty || find(r.Causes, test) != nil {
+func (k *Keeper) Test(ctx context.Context, record *Record) error {
+	record.dashboard = k.dashboard
+	notification := record.message(test, k.node.Status().ClusterID, k.now())
+	notification.ID = record.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
+	if err := record.send(ctx, k.sender, notification); err != nil {
 		return err
 	}
-	r.Causes = append(r.Causes, Cause{ID: test, Condition: test})
-	_ = k.put(ctx, r) // without the stored cause, the next Look resolves the incident as abandoned
-	k.remember(&Record{Name: r.Name, Format: r.Format, URL: r.URL, Causes: r.Causes[len(r.Causes)-1:]}, k.now())
+	if record.Format != FormatPagerDuty || find(record.Causes, test) != nil {
+		return nil
+	}
+
+	record.Causes = append(record.Causes, Cause{ID: test, Condition: test})
+	// If the cause is not stored, the next Look resolves the incident as abandoned.
+	_ = k.put(ctx, record)
+	opened := &Record{
+		Name:   record.Name,
+		Format: record.Format,
+		URL:    record.URL,
+		Causes: record.Causes[len(record.Causes)-1:],
+	}
+	k.remember(opened, k.now())
 	return nil
 }
 
 // Undelivered counts the alerts whose last notification failed, or whose record cannot be read.
-func Undelivered(n node.Inspector) (count int) {
+func Undelivered(member node.Inspector) (count int) {
 	var documents []task.Document
-	n.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
+	member.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
 	for i := range documents {
-		if r, err := Parse(&documents[i]); err != nil || r.Problem != "" {
+		if record, err := Parse(&documents[i]); err != nil || record.Problem != "" {
 			count++
 		}
 	}

@@ -23,13 +23,18 @@ type Record struct {
 	// OmitOutput keeps the errors and output of runs out of notifications.
 	OmitOutput bool `json:"omit_output,omitempty"`
 
-	Causes  []Cause   `json:"causes,omitempty"` // why the alert is firing
-	Due     string    `json:"due,omitempty"`    // ID of the notification that is not yet known to be delivered, or empty
-	Tries   int       `json:"tries,omitempty"`  // unused since 0.5.0
+	// Causes are the reasons why the alert is firing.
+	Causes []Cause `json:"causes,omitempty"`
+	// Due is the ID of the notification that is not yet known to be delivered, or empty.
+	Due string `json:"due,omitempty"`
+
+	Tries   int       `json:"tries,omitempty"` // unused since 0.5.0
 	SentAt  time.Time `json:"sent_at,omitzero"`
 	Problem string    `json:"problem,omitempty"` // why the last attempt failed
+
 	// Checked is the state time up to which the ended problems of schedules have become causes.
 	Checked task.Time `json:"checked,omitempty"`
+
 	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes
 	// shared one identity.
 	Shared bool `json:"shared,omitempty"`
@@ -42,13 +47,19 @@ type Record struct {
 // for all queues also fires if a clock or the cluster's time is wrong, or if backups or the log
 // archive are failing or overdue.
 type Conditions struct {
-	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
-	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
-	Age         *float64 `json:"age_seconds,omitempty"`  // fires if a task that is pending or cannot reach its handler is older
-	DeadLetters *uint64  `json:"dead_letters,omitempty"` // fires if there are more dead letters
-	Schedules   []string `json:"schedules,omitempty"`    // names or patterns; fires if such a schedule is unhealthy
+	// Queues has names or patterns. If it is empty, the alert applies to all queues.
+	Queues []string `json:"queues,omitempty"`
+	// FailureRate fires if a larger share of the attempts failed.
+	FailureRate *float64 `json:"failure_rate,omitempty"`
+	// Age fires if a task that is pending or cannot reach its handler is older, in seconds.
+	Age *float64 `json:"age_seconds,omitempty"`
+	// DeadLetters fires if there are more dead letters.
+	DeadLetters *uint64 `json:"dead_letters,omitempty"`
+	// Schedules has names or patterns. It fires if such a schedule is unhealthy.
+	Schedules []string `json:"schedules,omitempty"`
 
-	QueueWarnings bool `json:"queue_warnings,omitempty"` // fires if a queue's health has a warning
+	// QueueWarnings fires if a queue's health has a warning.
+	QueueWarnings bool `json:"queue_warnings,omitempty"`
 }
 
 // The values of Cause.Condition.
@@ -85,6 +96,7 @@ type Cause struct {
 	TaskID   string `json:"task_id,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Output   string `json:"output,omitempty"`
+
 	// Acknowledgement is set only in notifications, for a cause that is resolved although its problem
 	// continues.
 	Acknowledgement *Acknowledgement `json:"acknowledgement,omitempty"`
@@ -93,10 +105,12 @@ type Cause struct {
 	// receiver knows of that.
 	New  bool `json:"new,omitempty"`
 	Over bool `json:"over,omitempty"`
+
 	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as
 	// of then. Notifications omit both.
 	SentAt time.Time `json:"sent_at,omitzero"`
 	Latest task.Time `json:"latest,omitempty"`
+
 	// Members is the digest of a group's or summary's members. Notifications omit it too. Its Latest
 	// is when its members were last named.
 	Members string `json:"members,omitempty"`
@@ -142,17 +156,18 @@ func (r *Record) observed(found []Cause) *Record {
 	current := *r
 	current.Causes = slices.Clone(r.Causes)
 	for i := range current.Causes {
-		c := &current.Causes[i]
-		f := find(found, c.ID)
-		c.recovered = f == nil || f.until != 0
-		c.SentAt = time.Time{}
-		c.Latest = 0
-		c.Members = ""
-		if f != nil {
-			c.Value = f.Value
-			c.Verdict = f.Verdict
-			c.Reason = f.Reason
-			c.TaskID = f.TaskID
+		cause := &current.Causes[i]
+		latest := find(found, cause.ID)
+		cause.recovered = latest == nil || latest.until != 0
+
+		cause.SentAt = time.Time{}
+		cause.Latest = 0
+		cause.Members = ""
+		if latest != nil {
+			cause.Value = latest.Value
+			cause.Verdict = latest.Verdict
+			cause.Reason = latest.Reason
+			cause.TaskID = latest.TaskID
 		}
 	}
 	return &current
@@ -160,6 +175,7 @@ func (r *Record) observed(found []Cause) *Record {
 
 // String describes the cause for a notification.
 func (c *Cause) String() string {
+	duration := time.Duration(c.Value) * time.Second // for the conditions that measure seconds
 	switch c.Condition {
 	case Schedule:
 		return c.scheduleText()
@@ -172,27 +188,34 @@ func (c *Cause) String() string {
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:
-		return fmt.Sprintf("member %s: its clock is off by %s", c.Member, time.Duration(c.Value)*time.Second)
+		return fmt.Sprintf("member %s: its clock is off by %s", c.Member, duration)
 	case TimeAhead:
-		return fmt.Sprintf("the cluster's time is %s ahead of the clocks", time.Duration(c.Value)*time.Second)
+		return fmt.Sprintf("the cluster's time is %s ahead of the clocks", duration)
 	case Age:
-		return fmt.Sprintf("%s: the oldest pending task has waited for %s", c.Queue, time.Duration(c.Value)*time.Second)
+		return fmt.Sprintf("%s: the oldest pending task has waited for %s", c.Queue, duration)
 	}
 	return fmt.Sprintf("%s: %.0f dead letters", c.Queue, c.Value)
 }
 
 // Parse decodes a record from its document.
-func Parse(d *task.Document) (Record, error) {
-	r := Record{}
-	err := json.Unmarshal(d.Body, &r)
-	r.Name, r.revision = d.Name, d.Revision
-	if len(r.Causes) == 0 && r.Due != "" || len(r.Causes) > 0 && r.Causes[0].ID == "" { // written by 0.4.0 or earlier
-		r.Shared = r.hasIncidents()
-		for i := range r.Causes {
-			r.Causes[i].ID, r.Causes[i].New = r.Causes[i].identity(), r.Shared || r.Due != ""
+func Parse(document *task.Document) (Record, error) {
+	record := Record{}
+	err := json.Unmarshal(document.Body, &record)
+	record.Name = document.Name
+	record.revision = document.Revision
+
+	// Version 0.4.0 and earlier wrote causes without IDs, and no causes if a resolution was due.
+	dueWithoutCauses := len(record.Causes) == 0 && record.Due != ""
+	causesWithoutIDs := len(record.Causes) > 0 && record.Causes[0].ID == ""
+	if dueWithoutCauses || causesWithoutIDs {
+		record.Shared = record.hasIncidents()
+		for i := range record.Causes {
+			cause := &record.Causes[i]
+			cause.ID = cause.identity()
+			cause.New = record.Shared || record.Due != ""
 		}
 	}
-	return r, err
+	return record, err
 }
 
 // maxRecord is the size limit of a document, in bytes.
@@ -220,11 +243,11 @@ func (r *Record) settingsSize() int {
 
 // Webhook returns the URL without its path, which usually contains a secret.
 func (r *Record) Webhook() string {
-	u, err := url.Parse(r.URL)
+	parsed, err := url.Parse(r.URL)
 	if err != nil {
 		return ""
 	}
-	return u.Scheme + "://" + u.Host + "/…"
+	return parsed.Scheme + "://" + parsed.Host + "/…"
 }
 
 // hasIncidents reports whether the receiver keeps each cause open until it is resolved.
@@ -242,7 +265,9 @@ func (r *Record) notificationID(at time.Time) string {
 
 // covers reports whether the alert applies to a queue.
 func (c *Conditions) covers(queue string) bool {
-	return len(c.Queues) == 0 || slices.ContainsFunc(c.Queues, func(name string) bool { return task.MatchQueue(name, queue) })
+	return len(c.Queues) == 0 || slices.ContainsFunc(c.Queues, func(pattern string) bool {
+		return task.MatchQueue(pattern, queue)
+	})
 }
 
 // Revision returns the document revision at which the record was read.
@@ -255,6 +280,7 @@ func (r *Record) GoOn(old *Record) {
 	if slices.Equal(r.Schedules, old.Schedules) && slices.Equal(r.Queues, old.Queues) {
 		r.Checked = old.Checked
 	}
+
 	if !r.sameReceiver(old) {
 		r.Causes = old.Firing()
 		for i := range r.Causes {
@@ -262,6 +288,7 @@ func (r *Record) GoOn(old *Record) {
 		}
 		return
 	}
+
 	r.Causes = old.Causes
 	r.Due = old.Due
 	r.Shared = old.Shared

@@ -20,16 +20,18 @@ import (
 const (
 	// sendTimeout is how long a webhook has to respond.
 	sendTimeout = 10 * time.Second
-	maxURL      = 2048
+
+	// maxURL is the length limit of a webhook's URL.
+	maxURL = 2048
 )
 
 // CheckURL validates a webhook URL. The error does not quote the URL, which may contain a secret.
 func CheckURL(text string) error {
-	u, err := url.Parse(text)
+	parsed, err := url.Parse(text)
 	switch {
 	case len(text) > maxURL:
 		return fmt.Errorf("it has %d characters (limit %d): use a shorter URL", len(text), maxURL)
-	case err != nil, u.Scheme != "http" && u.Scheme != "https", u.Hostname() == "":
+	case err != nil, parsed.Scheme != "http" && parsed.Scheme != "https", parsed.Hostname() == "":
 		return errors.New("want a URL such as https://hooks.example.com/path")
 	}
 	return nil
@@ -60,14 +62,16 @@ const (
 )
 
 // messages returns the requests of the notification that is due. PagerDuty takes one for each change.
-func (r *Record) messages(clusterID string, now time.Time) (list []*message) {
+func (r *Record) messages(clusterID string, now time.Time) (messages []*message) {
 	add := func(id string, causes ...Cause) {
-		part, status := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}, firing
+		part := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}
+		status := firing
 		if len(part.Firing()) == 0 {
 			status = resolved
 		}
-		list = append(list, part.message(status, clusterID, now))
+		messages = append(messages, part.message(status, clusterID, now))
 	}
+
 	if r.Format != FormatPagerDuty && (len(r.Causes) > 0 || !r.Shared) {
 		add(r.Due, r.Causes...)
 	}
@@ -76,30 +80,47 @@ func (r *Record) messages(clusterID string, now time.Time) (list []*message) {
 			add(r.Due+"-"+digest(c.ID), c)
 		}
 	}
+
+	// Resolve the one incident that all causes shared; see Record.Shared.
 	if r.Shared {
 		add(r.Due+"-shared", Cause{Over: true, Since: now.Add(-ResolveDelay)})
 	}
-	return list
+	return messages
 }
 
+// message builds a notification with the given status about the record's causes.
 func (r *Record) message(status, clusterID string, now time.Time) *message {
-	m := &message{ID: r.Due, Alert: r.Name, Status: status, ClusterID: clusterID, At: now.UTC().Truncate(time.Second), Causes: r.Firing()}
-	m.dashboard = r.dashboard
+	m := &message{
+		ID:        r.Due,
+		Alert:     r.Name,
+		Status:    status,
+		ClusterID: clusterID,
+		At:        now.UTC().Truncate(time.Second),
+		Causes:    r.Firing(),
+		dashboard: r.dashboard,
+	}
+
 	title := m.title()
 	if status == test {
 		m.Text = title + ": this is a test."
 		return m
 	}
-	m.all, m.Resolved = r.Causes, filter(r.Causes, func(c Cause) bool { return c.Over })
+
+	m.all = r.Causes
+	m.Resolved = filter(r.Causes, func(c Cause) bool { return c.Over })
 	if status == resolved && !slices.ContainsFunc(m.Resolved, isAcknowledged) {
 		m.Text = title + " is over."
 		return m
 	}
-	lines := slices.Concat(m.news((*Cause).line), m.section(" still fires:", m.known(), (*Cause).line))
-	m.Text = strings.Join(lines, "\n")
+
+	news := m.news((*Cause).line)
+	known := m.section(" still fires:", m.known(), (*Cause).line)
+	m.Text = strings.Join(slices.Concat(news, known), "\n")
+
 	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert
 	// fires.
-	if holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered }); len(holding) > 0 {
+	holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered })
+	if len(holding) > 0 {
 		m.Causes = holding
 	}
 	return m
@@ -114,10 +135,14 @@ func (m *message) known() []Cause {
 
 // news returns the lines about the causes that have begun or ended.
 func (m *message) news(line func(*Cause) string) []string {
+	begun := filter(m.Causes, func(c Cause) bool { return c.New })
+	ended := filter(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) })
+	acknowledged := filter(m.Resolved, isAcknowledged)
 	return slices.Concat(
-		m.section(" fires:", filter(m.Causes, func(c Cause) bool { return c.New }), line),
-		m.section(" no longer fires for:", filter(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) }), line),
-		m.section(" is acknowledged, but the problem continues:", filter(m.Resolved, isAcknowledged), line))
+		m.section(" fires:", begun, line),
+		m.section(" no longer fires for:", ended, line),
+		m.section(" is acknowledged, but the problem continues:", acknowledged, line),
+	)
 }
 
 func isAcknowledged(c Cause) bool { return c.Acknowledgement != nil }
@@ -135,16 +160,20 @@ func (m *message) section(heading string, causes []Cause, line func(*Cause) stri
 
 // line describes a cause as an item of a list.
 func (c *Cause) line() string {
+	// Only these conditions are known to have ended if they are not found. Others may only be unknown.
+	definite := []string{Schedule, Failing, Hung, BreakerOpen, omitted}
+
 	switch {
 	case c.Acknowledgement != nil:
 	case c.Over:
 		return "- " + c.name()
-	case c.recovered && slices.Contains([]string{Schedule, Failing, Hung, BreakerOpen, omitted}, c.Condition): // other conditions may only be unknown
+	case c.recovered && slices.Contains(definite, c.Condition):
 		return "- (ended) " + c.String()
 	}
 	return "- " + c.String()
 }
 
+// name identifies a cause in a notification, without its details.
 func (c *Cause) name() string {
 	switch {
 	case c.isGroup():
@@ -158,7 +187,7 @@ func (c *Cause) name() string {
 // newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they
 // must not be able to use one to read from the server's network. The client therefore follows no
 // redirects, and response bodies are never shown.
-func newClient(credentials outbound.Credentials, n network.Network) *http.Client {
+func newClient(credentials outbound.Credentials, dialer network.Network) *http.Client {
 	check := func(to netip.Addr) error {
 		if !mayCall(to) {
 			return errors.New("the host resolves to a cloud metadata address or a non-unicast address")
@@ -166,9 +195,10 @@ func newClient(credentials outbound.Credentials, n network.Network) *http.Client
 		return nil
 	}
 	config := outbound.Config{CheckAddress: check}
-	if n != nil {
-		config.Dial = n.Dial
+	if dialer != nil {
+		config.Dial = dialer.Dial
 	}
+
 	return &http.Client{
 		Timeout:       sendTimeout,
 		Transport:     credentials.Transport(config),
@@ -180,35 +210,46 @@ func newClient(credentials outbound.Credentials, n network.Network) *http.Client
 // link-local and other ranges in which cloud metadata services provide credentials.
 func mayCall(to netip.Addr) bool {
 	to = to.Unmap()
-	return !to.IsLinkLocalUnicast() && !to.IsMulticast() && !to.IsUnspecified() &&
-		!netip.MustParsePrefix("fd00:ec2::/32").Contains(to) && !netip.MustParsePrefix("100.100.100.0/24").Contains(to)
+	if to.IsLinkLocalUnicast() || to.IsMulticast() || to.IsUnspecified() {
+		return false
+	}
+	return !netip.MustParsePrefix("fd00:ec2::/32").Contains(to) &&
+		!netip.MustParsePrefix("100.100.100.0/24").Contains(to)
 }
 
 // send delivers a notification. Its errors do not include the URL.
-func (r *Record) send(ctx context.Context, s *sender, m *message) error {
-	to, text, err := r.encode(m)
+func (r *Record) send(ctx context.Context, sender *sender, notification *message) error {
+	to, body, err := r.encode(notification)
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(text))
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(body))
 	if err != nil {
 		return errors.New("cannot send a request to its URL")
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("User-Agent", "rowlock")
-	response, err := s.do(request, m.ID, text)
+
+	response, err := sender.do(request, notification.ID, body)
 	if err != nil {
 		return outbound.WithoutURL(err)
 	}
 	defer response.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10))
+
+	code := response.StatusCode
+	denied := code == http.StatusUnauthorized || code == http.StatusForbidden
 	switch {
-	case response.StatusCode/100 == 3:
-		return fmt.Errorf("the webhook returned %d: redirects are not followed, so use the final URL", response.StatusCode)
-	case (response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden) && s.withholds(request.URL):
-		return fmt.Errorf("the webhook returned %d: no credentials were sent, because its URL is not in --alert-urls", response.StatusCode)
-	case response.StatusCode/100 != 2:
-		return fmt.Errorf("the webhook returned %d", response.StatusCode)
+	case code/100 == 3:
+		return fmt.Errorf(
+			"the webhook returned %d: redirects are not followed, so use the final URL", code)
+	case denied && sender.withholds(request.URL):
+		return fmt.Errorf(
+			"the webhook returned %d: no credentials were sent, because its URL is not in --alert-urls",
+			code)
+	case code/100 != 2:
+		return fmt.Errorf("the webhook returned %d", code)
 	}
 	return nil
 }
