@@ -27,94 +27,125 @@ import (
 type Config struct {
 	// Node is the member whose API is served. It is required.
 	Node node.Node
+
 	// APIAddr is the host:port to listen on for gRPC. Port 0 picks a free port. The default is
 	// 127.0.0.1:7300.
 	APIAddr string
 	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is 127.0.0.1:7302.
 	HTTPAddr string
+
 	// Socket is a further listener for gRPC, which an embedded server sets. Run closes it. It may be
 	// nil.
 	Socket net.Listener
+
 	// Version is the version that GetStatus reports.
 	Version string
+
 	// Logger is required.
 	Logger *slog.Logger
+
 	// Registerer registers the API's metrics, and Gatherer supplies /metrics. Either may be nil,
 	// which disables it.
 	Registerer prometheus.Registerer
 	Gatherer   prometheus.Gatherer
+
 	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen,
 	// and the rest share one label. The default is 100. It also limits the labels of schedules and
 	// kinds.
 	MetricQueues int
+
 	// Limits are the size limits of a request.
 	Limits message.Limits
+
 	// MemoryLimit is the member's memory in bytes, from which the limits on requests are derived. The
 	// default is the Go memory limit.
 	MemoryLimit int64
+
 	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of
 	// MemoryLimit, from 16 to 512 MiB.
 	RequestMemory int64
+
 	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts
 	// in the Host and Origin headers. "*" turns the check off. If HTTPAddr is not a loopback address,
 	// the headers are checked only if this is set.
 	AllowedHosts []string
+
 	// Dashboard serves the page at / and its files under /dashboard/. It may be nil.
 	Dashboard http.Handler
+
 	// ActivityFile is the path of the activity history. If it is empty, the history is kept only in
 	// memory.
 	ActivityFile string
+
 	// Pprof serves /debug/pprof/ from http.DefaultServeMux. The program must import net/http/pprof.
 	Pprof bool
+
 	// StopTimeout is how long requests in progress have to finish when the server stops. The default
 	// is 5 s.
 	StopTimeout time.Duration
+
 	// MaxLag is the number of log entries by which a member may lag and still be ready. The default
 	// is 10,000.
 	MaxLag uint64
+
 	// AdvertiseHost is the host at which clients and other members reach this member. The default is
 	// the host of APIAddr or, if that is a wildcard, of the Raft address.
 	AdvertiseHost string
+
 	// Security configures TLS between clients and this member. If it is nil, TLS is disabled.
 	Security *cert.Security
+
 	// Bootstrap holds this server's bootstrap tokens. If there are any, callers need a bootstrap
 	// token or an access token.
 	Bootstrap access.Bootstrap
+
 	// Anonymous also admits callers without a token, so that a running cluster can enable tokens
 	// gradually.
 	Anonymous bool
+
 	// Surroundings returns the parts of the GetSecurity response that the API does not know: the
 	// server's ports, files and backups. It may be nil.
 	Surroundings func() *pb.GetSecurityResponse
+
 	// Backups returns the state of this member's scheduled backups. It is nil if the member takes none.
 	Backups func() BackupStatus
+
 	// Issuers are the OIDC issuers whose tokens are also accepted.
 	Issuers access.Issuers
+
 	// AlertCredentials authenticate this member to the webhooks of alerts.
 	AlertCredentials alert.Credentials
+
 	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the
 	// environment.
 	AlertNetwork network.Network
+
 	// AlertRefusal, if set, keeps this member from calling webhooks. Every notification fails with
 	// this error.
 	AlertRefusal error
+
 	// DashboardURL is the address at which people open the dashboard. If it is set, notifications
 	// link to it.
 	DashboardURL string
+
 	// Reword, if set, rewrites the text of each error that a client receives. An embedded server
 	// replaces the names of flags with it.
 	Reword func(string) string
+
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
+
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The
 	// default is Now.
 	AgreedNow func() time.Time
+
 	// Network provides the listeners for APIAddr and HTTPAddr. The default is TCP.
 	Network network.Network
 
 	concurrency concurrencyLimits // lowered by tests
 }
 
+// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	if c.APIAddr == "" {
 		c.APIAddr = "127.0.0.1:7300"
@@ -125,8 +156,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.StopTimeout == 0 {
 		c.StopTimeout = 5 * time.Second
 	}
+
 	if c.MemoryLimit == 0 {
-		c.MemoryLimit = debug.SetMemoryLimit(-1)
+		c.MemoryLimit = debug.SetMemoryLimit(-1) // a negative value only reads the limit
 	}
 	if c.RequestMemory == 0 {
 		c.RequestMemory = intake.DefaultSize(c.MemoryLimit)
@@ -137,12 +169,14 @@ func (c Config) withDefaults() (Config, error) {
 	if c.MetricQueues == 0 {
 		c.MetricQueues = defaultMetricQueues
 	}
+
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	if c.AgreedNow == nil {
 		c.AgreedNow = c.Now
 	}
+
 	if c.concurrency == (concurrencyLimits{}) {
 		c.concurrency = defaultConcurrencyLimits().within(c.MemoryLimit)
 	}
@@ -164,9 +198,11 @@ func (c Config) validate() error {
 	case c.StopTimeout < 0:
 		return errors.New("api: the stop timeout must not be negative")
 	}
-	for _, a := range []struct{ name, addr string }{{"API", c.APIAddr}, {"HTTP", c.HTTPAddr}} {
-		if _, _, err := net.SplitHostPort(a.addr); err != nil {
-			return errors.New("api: the " + a.name + " address must be host:port: " + err.Error())
+
+	listeners := []struct{ name, addr string }{{"API", c.APIAddr}, {"HTTP", c.HTTPAddr}}
+	for _, l := range listeners {
+		if _, _, err := net.SplitHostPort(l.addr); err != nil {
+			return errors.New("api: the " + l.name + " address must be host:port: " + err.Error())
 		}
 	}
 	return c.Limits.Validate()
@@ -197,6 +233,7 @@ const memoryPerCall = 96 << 10
 func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 	r.short = int(min(max(memoryLimit/memoryPerCall, 1), 1<<20))
 	r.waiting = min(r.waiting, r.short)
+
 	// Even a request that is refused has a goroutine for a moment. Clients queue the requests beyond
 	// this limit.
 	r.streams = min(r.streams, 2*max(r.short, members.LongLane))
@@ -204,14 +241,27 @@ func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 	return r
 }
 
+// defaultConcurrencyLimits returns the default limits, lowered to fit the process's limit on open
+// files.
 func defaultConcurrencyLimits() concurrencyLimits {
-	r := concurrencyLimits{streams: 16_384, long: 10_000, waiting: 10_000, conns: 50_000, http: 20_000, perLane: members.LongLane}
+	limits := concurrencyLimits{
+		streams: 16_384,
+		long:    10_000,
+		waiting: 10_000,
+		conns:   50_000,
+		http:    20_000,
+		perLane: members.LongLane,
+	}
+
 	var files syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil && files.Cur/2 < uint64(r.http) {
-		r.http = int(files.Cur / 2)
+	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
+	if err == nil && files.Cur/2 < uint64(limits.http) {
+		limits.http = int(files.Cur / 2)
 	}
-	if files.Cur > 0 && files.Cur/3 < uint64(r.conns) { // leave a third for the log, the state and the other members
-		r.conns = int(files.Cur / 3)
+	// Each of the two ports gets a third, which leaves a third for the log, the state and the other
+	// members.
+	if files.Cur > 0 && files.Cur/3 < uint64(limits.conns) {
+		limits.conns = int(files.Cur / 3)
 	}
-	return r
+	return limits
 }

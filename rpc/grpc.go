@@ -30,29 +30,34 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-const (
-	// innerBuffer is the buffer size of the gateway's in-process connections.
-	innerBuffer = 256 << 10
-)
+// This file builds a member's two gRPC servers, one for clients and one for the other members, and
+// has the interceptor through which their requests pass. Both have the clients' services, because
+// members forward requests to the leader.
+
+// innerBuffer is the buffer size of the gateway's in-process connections.
+const innerBuffer = 256 << 10
 
 // newGRPC returns the gRPC server for clients.
 func (s *Server) newGRPC() *grpc.Server {
-	i := s.newInterceptor(access.Clients)
-	s.enqueues = s.newEnqueueConns(i)
-	g := s.bareGRPC(i, grpc.Creds(s.enqueues.Credentials(s.cfg.Security.Credentials())))
-	s.direct = g.direct
+	interceptor := s.newInterceptor(access.Clients)
+	s.enqueues = s.newEnqueueConns(interceptor)
+	credentials := s.enqueues.Credentials(s.cfg.Security.Credentials())
+	server := s.bareGRPC(interceptor, grpc.Creds(credentials))
+	s.direct = server.direct
+
 	s.health = health.NewServer()
-	healthpb.RegisterHealthServer(g, s.health)
-	reflection.Register(g)
-	s.metrics.calls.prepare(g.Server)
-	return g.Server
+	healthpb.RegisterHealthServer(server, s.health)
+	reflection.Register(server)
+	s.metrics.calls.prepare(server.Server)
+	return server.Server
 }
 
 // newPeerGRPC returns the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
-	g := s.bareGRPC(s.newInterceptor(access.Members))
-	pb.RegisterPeerServiceServer(g, peerService{members.NewService(s.cfg.Node, s.cfg.Version, s.advertised()), s.activity})
-	return g.Server
+	server := s.bareGRPC(s.newInterceptor(access.Members))
+	service := members.NewService(s.cfg.Node, s.cfg.Version, s.advertised())
+	pb.RegisterPeerServiceServer(server, peerService{service, s.activity})
+	return server.Server
 }
 
 // peerService adds the activity history, which the API keeps, to the methods that the node serves.
@@ -61,7 +66,10 @@ type peerService struct {
 	activity *activity.Recorder
 }
 
-func (p peerService) ReadActivity(ctx context.Context, req *pb.ReadActivityRequest) (*pb.ReadActivityResponse, error) {
+func (p peerService) ReadActivity(
+	ctx context.Context,
+	req *pb.ReadActivityRequest,
+) (*pb.ReadActivityResponse, error) {
 	return p.activity.ReadActivity(ctx, req)
 }
 
@@ -93,24 +101,39 @@ func (s *Server) advertise(addr string) string {
 const callWorkers = 64
 
 func (s *Server) newTaskService() *taskService {
-	return &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.AgreedNow, workers: s.workers}
+	return &taskService{
+		node:    s.cfg.Node,
+		limits:  s.cfg.Limits,
+		now:     s.cfg.AgreedNow,
+		workers: s.workers,
+	}
 }
 
 func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
-		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
-		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.concurrency.long), guard: s.guard, port: port, budget: s.budget,
-		short: s.shortCalls, reword: s.cfg.Reword, checkCluster: s.checkCluster,
+		metrics:      s.metrics.calls,
+		log:          s.cfg.Logger,
+		now:          s.cfg.Now,
+		leaderAPI:    s.cfg.Node.LeaderAPI,
+		forward:      s.forward,
+		timeline:     s.cfg.Node.Timeline,
+		long:         members.NewLongCalls(s.cfg.concurrency.long),
+		short:        s.shortCalls,
+		guard:        s.guard,
+		port:         port,
+		budget:       s.budget,
+		reword:       s.cfg.Reword,
+		checkCluster: s.checkCluster,
 	}
 }
 
 // bareGRPC returns a gRPC server with the services that clients call, directly or through a
 // forwarding member.
-func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
-	server := grpc.NewServer(append(more,
+func (s *Server) bareGRPC(interceptor *interceptor, more ...grpc.ServerOption) registrar {
+	options := append(more,
 		grpc.ForceServerCodecV2(newResponseCodec()),
-		grpc.UnaryInterceptor(i.unary),
-		grpc.StreamInterceptor(i.stream),
+		grpc.UnaryInterceptor(interceptor.unary),
+		grpc.StreamInterceptor(interceptor.stream),
 		grpc.MaxRecvMsgSize(message.MaxMessage),
 		grpc.MaxConcurrentStreams(uint32(s.cfg.concurrency.streams)),
 		grpc.NumStreamWorkers(callWorkers),
@@ -120,35 +143,74 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 		grpc.WriteBufferSize(members.Buffer),
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.MaxHeaderListSize(httpapi.MaxHeader),
+
 		// Detect dead peers, and disconnect peers that ping too often.
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-	)...)
-	g := registrar{server, i, directMethods{}}
-	pb.RegisterTaskServiceServer(g, s.newTaskService())
-	pb.RegisterWorkflowServiceServer(g, &workflowService{node: s.cfg.Node, limits: s.cfg.Limits})
-	pb.RegisterQueueServiceServer(g, &queueService{node: s.cfg.Node, now: s.cfg.AgreedNow})
-	pb.RegisterScheduleServiceServer(g, s.schedules)
-	pb.RegisterBatchServiceServer(g, &batchService{node: s.cfg.Node, limits: s.cfg.Limits})
-	pb.RegisterClusterServiceServer(g, &clusterService{
-		node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now,
-		agreedNow: s.cfg.AgreedNow, backups: s.cfg.Backups, peers: s.peers,
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time:    20 * time.Second,
+			Timeout: 10 * time.Second,
+		}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime:             5 * time.Second,
+			PermitWithoutStream: true,
+		}),
+	)
+
+	server := registrar{grpc.NewServer(options...), interceptor, directMethods{}}
+	s.registerServices(server)
+	return server
+}
+
+// registerServices registers the services that clients call.
+func (s *Server) registerServices(server registrar) {
+	cfg := &s.cfg
+	pb.RegisterTaskServiceServer(server, s.newTaskService())
+	pb.RegisterWorkflowServiceServer(server, &workflowService{node: cfg.Node, limits: cfg.Limits})
+	pb.RegisterQueueServiceServer(server, &queueService{node: cfg.Node, now: cfg.AgreedNow})
+	pb.RegisterScheduleServiceServer(server, s.schedules)
+	pb.RegisterBatchServiceServer(server, &batchService{node: cfg.Node, limits: cfg.Limits})
+	pb.RegisterClusterServiceServer(server, &clusterService{
+		node:      cfg.Node,
+		version:   cfg.Version,
+		api:       s.advertised(),
+		http:      s.advertisedHTTP(),
+		now:       cfg.Now,
+		agreedNow: cfg.AgreedNow,
+		backups:   cfg.Backups,
+		peers:     s.peers,
 	})
-	pb.RegisterWorkerServiceServer(g, s.workers)
-	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, streams: s.streams, limits: s.cfg.Limits, now: s.cfg.AgreedNow})
-	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.AgreedNow})
-	pb.RegisterBackupServiceServer(g, s.backups)
-	pb.RegisterWatchServiceServer(g, s.watch)
-	pb.RegisterArchiveServiceServer(g, &archiveService{node: s.cfg.Node, version: s.cfg.Version})
-	pb.RegisterRestoreServiceServer(g, &restoreService{node: s.cfg.Node})
-	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.AgreedNow, sessionTTL: s.cfg.Issuers.Life()})
-	pb.RegisterAlertServiceServer(g, &alertService{node: s.cfg.Node, keeper: s.alerts, now: s.cfg.AgreedNow})
-	pb.RegisterQuotaServiceServer(g, &quotaService{node: s.cfg.Node})
-	pb.RegisterActivityServiceServer(g, s.activity)
-	externalscaler.RegisterExternalScalerServer(g, scaler.New(s.cfg.Node, s.guard, s.watch.Within))
-	pb.RegisterOutputServiceServer(g, s.output)
-	pb.RegisterMaintenanceServiceServer(g, &maintenanceService{node: s.cfg.Node, guard: s.guard, cfg: &s.cfg})
-	return g
+	pb.RegisterWorkerServiceServer(server, s.workers)
+	pb.RegisterStepServiceServer(server, &stepService{
+		node:    cfg.Node,
+		workers: s.workers,
+		streams: s.streams,
+		limits:  cfg.Limits,
+		now:     cfg.AgreedNow,
+	})
+	pb.RegisterOperationServiceServer(server, &operationService{node: cfg.Node, now: cfg.AgreedNow})
+	pb.RegisterBackupServiceServer(server, s.backups)
+	pb.RegisterWatchServiceServer(server, s.watch)
+	pb.RegisterArchiveServiceServer(server, &archiveService{node: cfg.Node, version: cfg.Version})
+	pb.RegisterRestoreServiceServer(server, &restoreService{node: cfg.Node})
+	pb.RegisterAccessServiceServer(server, &accessService{
+		node:       cfg.Node,
+		guard:      s.guard,
+		now:        cfg.AgreedNow,
+		sessionTTL: cfg.Issuers.Life(),
+	})
+	pb.RegisterAlertServiceServer(server, &alertService{
+		node:   cfg.Node,
+		keeper: s.alerts,
+		now:    cfg.AgreedNow,
+	})
+	pb.RegisterQuotaServiceServer(server, &quotaService{node: cfg.Node})
+	pb.RegisterActivityServiceServer(server, s.activity)
+	externalscaler.RegisterExternalScalerServer(server, scaler.New(cfg.Node, s.guard, s.watch.Within))
+	pb.RegisterOutputServiceServer(server, s.output)
+	pb.RegisterMaintenanceServiceServer(server, &maintenanceService{
+		node:  cfg.Node,
+		guard: s.guard,
+		cfg:   cfg,
+	})
 }
 
 // setHealth sets the health status of the server and of each service.
@@ -157,13 +219,31 @@ func (s *Server) setHealth(serving bool) {
 	if serving {
 		status = healthpb.HealthCheckResponse_SERVING
 	}
-	for _, name := range []string{"", pb.TaskService_ServiceDesc.ServiceName, pb.QueueService_ServiceDesc.ServiceName,
-		pb.WorkerService_ServiceDesc.ServiceName, pb.ClusterService_ServiceDesc.ServiceName,
-		pb.ScheduleService_ServiceDesc.ServiceName, pb.OperationService_ServiceDesc.ServiceName, pb.WatchService_ServiceDesc.ServiceName, pb.ActivityService_ServiceDesc.ServiceName, pb.OutputService_ServiceDesc.ServiceName,
-		pb.WorkflowService_ServiceDesc.ServiceName, pb.BatchService_ServiceDesc.ServiceName, pb.BackupService_ServiceDesc.ServiceName,
-		pb.MaintenanceService_ServiceDesc.ServiceName, pb.RestoreService_ServiceDesc.ServiceName, pb.ArchiveService_ServiceDesc.ServiceName,
-		pb.StepService_ServiceDesc.ServiceName, pb.QuotaService_ServiceDesc.ServiceName,
-		pb.AccessService_ServiceDesc.ServiceName, pb.AlertService_ServiceDesc.ServiceName, externalscaler.ExternalScaler_ServiceDesc.ServiceName} {
+
+	names := []string{
+		"", // the server as a whole
+		pb.TaskService_ServiceDesc.ServiceName,
+		pb.QueueService_ServiceDesc.ServiceName,
+		pb.WorkerService_ServiceDesc.ServiceName,
+		pb.ClusterService_ServiceDesc.ServiceName,
+		pb.ScheduleService_ServiceDesc.ServiceName,
+		pb.OperationService_ServiceDesc.ServiceName,
+		pb.WatchService_ServiceDesc.ServiceName,
+		pb.ActivityService_ServiceDesc.ServiceName,
+		pb.OutputService_ServiceDesc.ServiceName,
+		pb.WorkflowService_ServiceDesc.ServiceName,
+		pb.BatchService_ServiceDesc.ServiceName,
+		pb.BackupService_ServiceDesc.ServiceName,
+		pb.MaintenanceService_ServiceDesc.ServiceName,
+		pb.RestoreService_ServiceDesc.ServiceName,
+		pb.ArchiveService_ServiceDesc.ServiceName,
+		pb.StepService_ServiceDesc.ServiceName,
+		pb.QuotaService_ServiceDesc.ServiceName,
+		pb.AccessService_ServiceDesc.ServiceName,
+		pb.AlertService_ServiceDesc.ServiceName,
+		externalscaler.ExternalScaler_ServiceDesc.ServiceName,
+	}
+	for _, name := range names {
 		s.health.SetServingStatus(name, status)
 	}
 }
@@ -191,15 +271,24 @@ type interceptor struct {
 	authenticating, reflecting atomic.Int32 // requests in progress
 }
 
-func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (reply any, err error) {
+// unary intercepts a unary request.
+func (i *interceptor) unary(
+	ctx context.Context,
+	req any,
+	info *grpc.UnaryServerInfo,
+	handler grpc.UnaryHandler,
+) (reply any, err error) {
 	begin := i.now()
 	i.metrics.countStarted(info.FullMethod)
 	ctx = node.BeginCall(access.ArrivedOn(ctx, i.port), i.timeline())
+
+	// A panic is recovered within this function, so that it is counted like any other error.
 	func() {
 		defer i.recover(&err)
 		if err = i.checkCluster(info.FullMethod); err != nil {
 			return
 		}
+
 		if members.IsLong(info.FullMethod, req) {
 			var end func()
 			if end, err = i.long.Begin(ctx, info.FullMethod); err != nil {
@@ -209,10 +298,15 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 		} else {
 			handler = i.short.limited(info.FullMethod, handler)
 		}
-		reply, err = i.forward.Unary(ctx, req, info, i.guard.Unary(i.port, info.FullMethod, deduplicated(handler)))
+
+		guarded := i.guard.Unary(i.port, info.FullMethod, deduplicated(handler))
+		reply, err = i.forward.Unary(ctx, req, info, guarded)
 	}()
+
 	i.guard.Denied(ctx, i.port, info.FullMethod, err)
-	err = i.finish(info.FullMethod, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
+	err = i.finish(info.FullMethod, false /* stream */, begin, err, func(hint metadata.MD) error {
+		return grpc.SetTrailer(ctx, hint)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -220,11 +314,20 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	return reply, nil
 }
 
-func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+// stream intercepts a streaming request, in the same way as unary. Every stream counts as a long
+// request.
+func (i *interceptor) stream(
+	srv any,
+	stream grpc.ServerStream,
+	info *grpc.StreamServerInfo,
+	handler grpc.StreamHandler,
+) (err error) {
 	begin := i.now()
 	i.metrics.countStarted(info.FullMethod)
+
 	func() {
 		defer i.recover(&err)
+
 		var limited grpc.ServerStream
 		var release func()
 		if limited, release, err = i.openStream(stream, info); err != nil {
@@ -232,15 +335,19 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 		}
 		defer release()
 		limited = checkedStream{limited, info.FullMethod, i.checkCluster}
+
 		var end func()
 		if end, err = i.long.Begin(stream.Context(), info.FullMethod); err != nil {
 			return
 		}
 		defer end()
-		err = i.forward.Stream(srv, limited, info, i.guard.Stream(i.port, info.FullMethod, handler))
+
+		guarded := i.guard.Stream(i.port, info.FullMethod, handler)
+		err = i.forward.Stream(srv, limited, info, guarded)
 	}()
+
 	i.guard.Denied(stream.Context(), i.port, info.FullMethod, err)
-	return i.finish(info.FullMethod, true, begin, err, func(hint metadata.MD) error {
+	return i.finish(info.FullMethod, true /* stream */, begin, err, func(hint metadata.MD) error {
 		stream.SetTrailer(hint)
 		return nil
 	})
@@ -248,22 +355,30 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 
 // finish records a request's metrics and converts its error to a status. If the error names the
 // leader, it also sets the trailer.
-func (i *interceptor) finish(method string, stream bool, begin time.Time, err error, trailer func(metadata.MD) error) error {
+func (i *interceptor) finish(
+	method string,
+	stream bool,
+	begin time.Time,
+	err error,
+	trailer func(metadata.MD) error,
+) error {
 	err = fault.WithLeader(err, i.leaderAPI)
-	s := fault.Status(err)
-	i.metrics.countFinished(method, stream, i.now().Sub(begin), s.Code())
+	status := fault.Status(err)
+	i.metrics.countFinished(method, stream, i.now().Sub(begin), status.Code())
 	if err == nil {
 		return nil
 	}
-	fault.Log(i.log, method, err, s)
+
+	fault.Log(i.log, method, err, status)
 	if hint := fault.LeaderTrailer(err); hint != nil {
 		if err := trailer(hint); err != nil {
 			i.log.Debug("the leader's address was not sent", "method", method, "error", err)
 		}
 	}
-	return i.reword.status(s).Err()
+	return i.reword.status(status).Err()
 }
 
+// recover converts a panic to an error. It works only if it is deferred directly.
 func (i *interceptor) recover(err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("panic: %v", r)

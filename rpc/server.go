@@ -73,48 +73,40 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
-	s.shortCalls = newTeamCalls(cfg.concurrency.short, func() bool { return node.CrowdedByRecords(cfg.Node) })
+
+	s := &Server{
+		cfg:    cfg,
+		peers:  members.NewPeers(cfg.Node, cfg.concurrency.perLane),
+		budget: intake.NewBudget(cfg.RequestMemory),
+	}
+	crowded := func() bool { return node.CrowdedByRecords(cfg.Node) }
+	s.shortCalls = newTeamCalls(cfg.concurrency.short, crowded)
 	s.audit = newAuditRecorder(cfg.Node, s.peers, cfg.Logger)
-	s.guard = access.New(access.Config{
-		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
-		NodeID:  cfg.Node.Status().NodeID,
-		Record:  s.audit.record,
-		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
-	})
-	health := &diagnosis.Watch{Node: cfg.Node, Now: cfg.AgreedNow, Waits: diagnosis.NewWaits(cfg.Node, cfg.AgreedNow)}
-	s.metrics = newMetrics(&cfg, s.guard, health, func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() })
+	s.guard = s.newGuard()
+
+	health := &diagnosis.Watch{
+		Node:  cfg.Node,
+		Now:   cfg.AgreedNow,
+		Waits: diagnosis.NewWaits(cfg.Node, cfg.AgreedNow),
+	}
+	refusedConns := func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() }
+	s.metrics = newMetrics(&cfg, s.guard, health, refusedConns)
+
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
 	cfg.Node.Sessions().SetCredentials(s.guard)
-	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
-	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
-	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
-	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow, waits: health.Waits}
-	s.backups = newBackupService(cfg.Node, cfg.Version)
-	s.activity = activity.Open(activity.Config{
-		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
-		OnCounts: s.metrics.kinds.add,
-	})
-	s.metrics.kinds.flush = s.activity.Flush
-	s.output = output.New(cfg.Node, s.peers, cfg.Now)
-	s.output.ShareBy(s.guard.Teams)
-	s.streams = stepstream.New(cfg.Node, s.watch)
-	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
-	s.alerts.UseCredentials(cfg.AlertCredentials)
-	s.alerts.UseNetwork(cfg.AlertNetwork)
-	s.alerts.Refuse(cfg.AlertRefusal)
-	s.alerts.LinkTo(cfg.DashboardURL)
+	s.createServices(health.Waits)
 	health.Output = s.output
-	s.alerts.WatchSchedules(health)
-	s.alerts.WatchQueues(health.QueueWarnings)
-	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
+	s.alerts = s.newAlertKeeper(health)
+
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.forward.Logger = cfg.Logger
-	s.grpc, s.members = s.newGRPC(), s.newPeerGRPC()
+
+	s.grpc = s.newGRPC()
+	s.members = s.newPeerGRPC()
 	s.metrics.enqueueConns = enqueueConnsMetric(s.enqueues)
 	if s.http, err = s.newHTTP(); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -122,35 +114,133 @@ func New(cfg Config) (*Server, error) {
 	if err := s.metrics.register(cfg.Registerer); err != nil {
 		return nil, errors.Join(fmt.Errorf("api: register metrics: %w", err), s.close())
 	}
-	cfg.Node.SetDiscoverer(s.peers) // before the node runs, because it begins by checking that it is not a copy
+
+	// The node needs this before it runs, because it begins by checking that it is not a copy.
+	cfg.Node.SetDiscoverer(s.peers)
 	return s, nil
 }
 
-func (s *Server) newHTTP() (*httpapi.Server, error) {
-	c := &s.cfg
-	hosts, err := httpapi.ParseHosts(c.AllowedHosts)
-	if err != nil {
-		return nil, fmt.Errorf("api: allowed hosts: %w", err)
-	}
-	addr, isTCP := s.httpListener.Addr().(*net.TCPAddr)
-	return httpapi.New(httpapi.Config{
-		Node: c.Node, Guard: s.guard, Dial: s.inner.DialContext, Direct: s.direct.call,
-		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
-		Retired: s.retired.Load, CheckCluster: s.checkCluster, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
-		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
-		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget, Reword: c.Reword,
-		AllowedHosts: hosts, OwnHosts: []string{c.HTTPAddr, c.AdvertiseHost}, Loopback: isTCP && addr.IP.IsLoopback(),
-		RequiresCredentials: s.guard.On() && !c.Anonymous || c.Security != nil && c.Security.Clients && !c.Security.Plaintext,
+// newGuard returns the guard that authenticates and authorizes callers.
+func (s *Server) newGuard() *access.Guard {
+	cfg := &s.cfg
+	return access.New(access.Config{
+		Node:      cfg.Node,
+		Bootstrap: cfg.Bootstrap,
+		Anonymous: cfg.Anonymous,
+		Issuers:   cfg.Issuers,
+		Now:       cfg.AgreedNow,
+		Logger:    cfg.Logger,
+		NodeID:    cfg.Node.Status().NodeID,
+		Record:    s.audit.record,
+		CatchUp:   func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})
 }
 
-func (s *Server) bound(l net.Listener) *boundedListener {
-	if s.cfg.concurrency.conns == 0 {
-		return &boundedListener{Listener: l, limit: math.MaxInt64}
+// createServices creates the services that have state, which both gRPC servers share.
+func (s *Server) createServices(waits *diagnosis.Waits) {
+	cfg := &s.cfg
+	maxWaiting := cfg.concurrency.waiting
+	s.workers = work.New(cfg.Node, cfg.Limits, maxWaiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
+	s.metrics.workers = s.workers.Collectors()
+	s.metrics.budget = s.budget.Collectors()
+
+	s.watch = watch.New(cfg.Node, s.metrics.watch, maxWaiting)
+	s.schedules = &scheduleService{
+		node:   cfg.Node,
+		limits: cfg.Limits,
+		now:    cfg.AgreedNow,
+		waits:  waits,
 	}
-	return &boundedListener{Listener: l, limit: int64(s.cfg.concurrency.conns)}
+	s.backups = newBackupService(cfg.Node, cfg.Version)
+
+	s.activity = activity.Open(activity.Config{
+		Member:   cfg.Node,
+		Peers:    s.peers,
+		Path:     cfg.ActivityFile,
+		Teams:    s.guard.Teams,
+		Now:      cfg.AgreedNow,
+		Logger:   cfg.Logger,
+		OnCounts: s.metrics.kinds.add,
+	})
+	s.metrics.kinds.flush = s.activity.Flush
+
+	s.output = output.New(cfg.Node, s.peers, cfg.Now)
+	s.output.ShareBy(s.guard.Teams)
+	s.streams = stepstream.New(cfg.Node, s.watch)
 }
 
+// newAlertKeeper returns a keeper that watches the health of schedules, queues and backups.
+func (s *Server) newAlertKeeper(health *diagnosis.Watch) *alert.Keeper {
+	cfg := &s.cfg
+	keeper := alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
+	keeper.UseCredentials(cfg.AlertCredentials)
+	keeper.UseNetwork(cfg.AlertNetwork)
+	keeper.Refuse(cfg.AlertRefusal)
+	keeper.LinkTo(cfg.DashboardURL)
+
+	cluster := &clusterService{
+		node:      cfg.Node,
+		now:       cfg.Now,
+		agreedNow: cfg.AgreedNow,
+		backups:   cfg.Backups,
+	}
+	keeper.WatchSchedules(health)
+	keeper.WatchQueues(health.QueueWarnings)
+	keeper.WatchBackups(cluster.backupVerdicts)
+	return keeper
+}
+
+// newHTTP returns the server of the HTTP port, which passes API requests to s.grpc.
+func (s *Server) newHTTP() (*httpapi.Server, error) {
+	cfg := &s.cfg
+	hosts, err := httpapi.ParseHosts(cfg.AllowedHosts)
+	if err != nil {
+		return nil, fmt.Errorf("api: allowed hosts: %w", err)
+	}
+
+	addr, isTCP := s.httpListener.Addr().(*net.TCPAddr)
+	requiresToken := s.guard.On() && !cfg.Anonymous
+	requiresCertificate := cfg.Security != nil && cfg.Security.Clients && !cfg.Security.Plaintext
+
+	return httpapi.New(httpapi.Config{
+		Node:         cfg.Node,
+		Guard:        s.guard,
+		Dial:         s.inner.DialContext,
+		Direct:       s.direct.call,
+		LongRequests: cfg.concurrency.http,
+		LongPerConn:  cfg.concurrency.perLane,
+		Retired:      s.retired.Load,
+		CheckCluster: s.checkCluster,
+		Within:       s.watch.Within,
+		LiveStreams:  s.metrics.watch.LiveStreams(),
+		Budget:       s.budget,
+
+		RequiresCredentials: requiresToken || requiresCertificate,
+		Loopback:            isTCP && addr.IP.IsLoopback(),
+		OwnHosts:            []string{cfg.HTTPAddr, cfg.AdvertiseHost},
+		AllowedHosts:        hosts,
+
+		Security:  cfg.Security,
+		Issuers:   cfg.Issuers,
+		Gatherer:  cfg.Gatherer,
+		Dashboard: cfg.Dashboard,
+		Pprof:     cfg.Pprof,
+		MaxLag:    cfg.MaxLag,
+		Now:       cfg.AgreedNow,
+		Logger:    cfg.Logger,
+		Reword:    cfg.Reword,
+	})
+}
+
+// bound limits the number of a listener's open connections.
+func (s *Server) bound(listener net.Listener) *boundedListener {
+	if s.cfg.concurrency.conns == 0 {
+		return &boundedListener{Listener: listener, limit: math.MaxInt64}
+	}
+	return &boundedListener{Listener: listener, limit: int64(s.cfg.concurrency.conns)}
+}
+
+// listen opens the two ports and the listeners within the process.
 func (s *Server) listen() (err error) {
 	if s.apiListener, err = s.cfg.Network.Listen(s.cfg.APIAddr); err != nil {
 		return fmt.Errorf("api: listen for gRPC: %w", err)
@@ -158,9 +248,14 @@ func (s *Server) listen() (err error) {
 	if s.httpListener, err = s.cfg.Network.Listen(s.cfg.HTTPAddr); err != nil {
 		return errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), s.apiListener.Close())
 	}
-	s.apiConns, s.httpConns = s.bound(s.apiListener), s.bound(s.httpListener)
-	s.apiListener, s.httpListener = s.apiConns, s.cfg.Security.Listen(s.httpConns)
-	s.inner, s.local = bufconn.Listen(innerBuffer), inprocess.NewListener()
+
+	s.apiConns = s.bound(s.apiListener)
+	s.httpConns = s.bound(s.httpListener)
+	s.apiListener = s.apiConns // gRPC adds TLS itself
+	s.httpListener = s.cfg.Security.Listen(s.httpConns)
+
+	s.inner = bufconn.Listen(innerBuffer)
+	s.local = inprocess.NewListener()
 	return nil
 }
 
@@ -201,27 +296,31 @@ func (s *Server) Retire() { s.retired.Store(true) }
 // returns.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.metrics.unregister(s.cfg.Registerer)
-	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
+
+	// The background goroutines outlive ctx, because requests are still served during the shutdown.
+	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
 	var group sync.WaitGroup
-	failed := make(chan error, 6)
+	failed := make(chan error, 6) // one for each call of serve, so that none blocks
 	serve := func(what string, fn func() error) {
 		group.Go(func() {
 			err := fn()
-			if err != nil && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
+			if err != nil && !isShutdown(err) {
 				failed <- fmt.Errorf("api: serve %s: %w", what, err)
 			}
 		})
 	}
-	group.Go(func() { s.workers.Run(inner) })
-	group.Go(func() { s.watchHealth(inner) })
-	group.Go(func() { s.activity.Run(inner) })
-	group.Go(func() { s.alerts.Run(inner, alert.LookEvery) })
-	group.Go(func() { s.schedules.waits.Run(inner) })
-	group.Go(func() { s.watch.Run(inner) })
-	group.Go(func() { s.forward.Run(inner) })
-	group.Go(func() { s.guard.Run(inner) })
-	group.Go(func() { s.audit.run(inner) })
+
+	group.Go(func() { s.workers.Run(background) })
+	group.Go(func() { s.watchHealth(background) })
+	group.Go(func() { s.activity.Run(background) })
+	group.Go(func() { s.alerts.Run(background, alert.LookEvery) })
+	group.Go(func() { s.schedules.waits.Run(background) })
+	group.Go(func() { s.watch.Run(background) })
+	group.Go(func() { s.forward.Run(background) })
+	group.Go(func() { s.guard.Run(background) })
+	group.Go(func() { s.audit.run(background) })
 	s.cfg.Node.SetDispatcher(s.workers.Dispatcher())
+
 	serve("members", func() error { return s.members.Serve(s.cfg.Node.PeerListener()) })
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
 	serve("the gateway", func() error { return s.grpc.Serve(s.inner) })
@@ -237,10 +336,17 @@ func (s *Server) Run(ctx context.Context) error {
 	case err = <-failed:
 	}
 	err = errors.Join(err, s.stop())
-	stop()
+	stopBackground()
 	group.Wait()
 	s.workers.Wait()
 	return err
+}
+
+// isShutdown reports whether an error from serving a listener means only that the server was stopped.
+func isShutdown(err error) bool {
+	return errors.Is(err, http.ErrServerClosed) ||
+		errors.Is(err, grpc.ErrServerStopped) ||
+		errors.Is(err, net.ErrClosed)
 }
 
 // stop ends all requests and streams within StopTimeout.
@@ -251,9 +357,12 @@ func (s *Server) stop() error {
 	s.watch.Stop()
 	s.backups.stop()
 	s.forward.Stop()
+
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.StopTimeout)
 	defer cancel()
 	err := s.http.Shutdown(ctx)
+
+	// GracefulStop has no deadline, so Stop ends the requests that outlast the timeout.
 	stopped := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -267,6 +376,7 @@ func (s *Server) stop() error {
 		s.members.Stop()
 		<-stopped
 	}
+
 	s.enqueues.Shutdown(ctx)
 	s.audit.flush(ctx)
 	return errors.Join(err, s.http.Close(), s.peers.Close())
@@ -278,8 +388,11 @@ func (s *Server) watchHealth(ctx context.Context) {
 	tick := aligned.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	ready := s.cfg.Node.Ready()
+
 	for {
-		s.setHealth(s.cfg.Node.Status().LeaderID != "" && !s.retired.Load() && !s.mayBeSecondCluster())
+		hasLeader := s.cfg.Node.Status().LeaderID != ""
+		s.setHealth(hasLeader && !s.retired.Load() && !s.mayBeSecondCluster())
+
 		select {
 		case <-ctx.Done():
 			return

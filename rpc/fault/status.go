@@ -21,6 +21,10 @@ import (
 )
 
 // Handlers return plain errors. Only this file converts them to gRPC statuses.
+//
+// Besides its code and text, a status has a machine-readable reason in an ErrorInfo, and may have a
+// RetryInfo with the delay before a retry. Status selects them by the type of the error, or else by
+// the sentinel error that it wraps.
 
 // LeaderHeader is the metadata key for the leader's API address, if it is known. It is sent as a
 // header when a request was forwarded, and as a trailer when a request failed with not_leader. That
@@ -95,8 +99,9 @@ var codeStatus = map[task.Code]codeReason{
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
 	task.TickRanEarly:      {codes.FailedPrecondition, "tick_ran_early"},
-	task.TimeRewinding:     {codes.FailedPrecondition, "wrong_state"}, // callers get nodeerror.ErrOverloaded instead
-	task.ScheduleEnded:     {codes.FailedPrecondition, "schedule_ended"},
+	// Callers get nodeerror.ErrOverloaded instead of this code.
+	task.TimeRewinding: {codes.FailedPrecondition, "wrong_state"},
+	task.ScheduleEnded: {codes.FailedPrecondition, "schedule_ended"},
 }
 
 // Status converts an error to the status that callers receive. It returns nil for nil.
@@ -104,22 +109,38 @@ func Status(err error) *status.Status {
 	if err == nil { // return early, because the targets of errors.As are allocated
 		return nil
 	}
-	var (
-		own     *Error
-		onTask  *Task
-		onTick  *Schedule
-		onOp    *Operation
-		code    task.Code
-		other   *nodeerror.NotLeaderError
-		member  *InGraph
-		onBatch *Batch
+	if s := typedStatus(err); s != nil {
+		return s
+	}
+	if s := sentinelStatus(err); s != nil {
+		return s
+	}
+	if s, ok := status.FromError(err); ok { // an error from gRPC itself, such as a broken stream
+		return s
+	}
+	return withInfo(codes.Internal, "internal", "internal error: "+err.Error(), nil)
+}
 
-		onImport *Import
-		onQuota  *task.QuotaError
+// typedStatus converts the errors that have a type of their own. It returns nil for any other error.
+//
+// The order of the cases matters, because an error can wrap that of a later case.
+func typedStatus(err error) *status.Status {
+	var (
+		inGraph     *InGraph
+		own         *Error
+		onQuota     *task.QuotaError
+		onImport    *Import
+		onTask      *Task
+		onSchedule  *Schedule
+		onOperation *Operation
+		onBatch     *Batch
+		code        task.Code
+		notLeader   *nodeerror.NotLeaderError
 	)
+
 	switch {
-	case errors.As(err, &member):
-		return graphStatus(member)
+	case errors.As(err, &inGraph):
+		return graphStatus(inGraph)
 	case errors.As(err, &own):
 		s := withInfo(own.code, own.Reason, own.text, nil)
 		if own.after > 0 {
@@ -129,44 +150,60 @@ func Status(err error) *status.Status {
 	case errors.As(err, &onQuota):
 		return quotaStatus(onQuota)
 	case errors.As(err, &onImport):
-		c := onImport.status()
-		return withInfo(c.code, c.reason, onImport.Error(), nil)
+		mapped := onImport.status()
+		return withInfo(mapped.code, mapped.reason, onImport.Error(), nil)
 	case errors.As(err, &onTask):
 		return taskStatus(onTask)
-	case errors.As(err, &onTick):
-		return scheduleStatus(onTick)
-	case errors.As(err, &onOp):
-		return withInfo(codes.FailedPrecondition, "wrong_state", onOp.Error(), map[string]string{"state": onOp.Op.GetState().String()})
+	case errors.As(err, &onSchedule):
+		return scheduleStatus(onSchedule)
+	case errors.As(err, &onOperation):
+		meta := map[string]string{"state": onOperation.Op.GetState().String()}
+		return withInfo(codes.FailedPrecondition, "wrong_state", onOperation.Error(), meta)
 	case errors.As(err, &onBatch):
-		c := codeStatus[onBatch.Code]
-		return withInfo(c.code, c.reason, onBatch.Error(), nil)
+		mapped := codeStatus[onBatch.Code]
+		return withInfo(mapped.code, mapped.reason, onBatch.Error(), nil)
 	case errors.As(err, &code):
-		c := codeStatus[code]
-		return withInfo(c.code, c.reason, code.Error(), nil)
-	case errors.As(err, &other):
+		mapped := codeStatus[code]
+		return withInfo(mapped.code, mapped.reason, code.Error(), nil)
+	case errors.As(err, &notLeader):
 		var meta map[string]string
 		if api := leaderOf(err); api != "" {
 			meta = map[string]string{"leader": api}
 		}
-		return withInfo(codes.Unavailable, "not_leader", other.Error(), meta)
+		return withInfo(codes.Unavailable, "not_leader", notLeader.Error(), meta)
+	}
+	return nil
+}
+
+// sentinelStatus converts the sentinel errors of the node and of contexts. It returns nil for any
+// other error.
+func sentinelStatus(err error) *status.Status {
+	switch {
 	case errors.Is(err, nodeerror.ErrUnknownOutcome):
 		return withInfo(codes.Unavailable, "unknown_outcome", err.Error(), nil)
 	case errors.Is(err, task.ErrRestored):
 		return withInfo(codes.FailedPrecondition, ReasonRestored, task.ErrRestored.Error(), nil)
+
 	case errors.Is(err, nodeerror.ErrOverloaded):
-		return withRetry(withInfo(codes.ResourceExhausted, "overloaded", err.Error()+adviceOverloaded, nil), retryOverloaded)
+		s := withInfo(codes.ResourceExhausted, "overloaded", err.Error()+adviceOverloaded, nil)
+		return withRetry(s, retryOverloaded)
 	case errors.Is(err, nodeerror.ErrNoSpace):
-		return withRetry(withInfo(codes.ResourceExhausted, "no_space", err.Error()+adviceNoSpace, nil), retryNoSpace)
+		s := withInfo(codes.ResourceExhausted, "no_space", err.Error()+adviceNoSpace, nil)
+		return withRetry(s, retryNoSpace)
 	case errors.Is(err, nodeerror.ErrNoMemory):
-		return withRetry(withInfo(codes.ResourceExhausted, "no_memory", err.Error(), nil), retryNoMemory)
+		s := withInfo(codes.ResourceExhausted, "no_memory", err.Error(), nil)
+		return withRetry(s, retryNoMemory)
 	case errors.Is(err, nodeerror.ErrTooManySessions):
-		return withRetry(withInfo(codes.ResourceExhausted, "too_many_sessions", err.Error(), nil), retryNoMemory)
+		s := withInfo(codes.ResourceExhausted, "too_many_sessions", err.Error(), nil)
+		return withRetry(s, retryNoMemory)
 	case errors.Is(err, nodeerror.ErrTooManyWeights):
 		return withInfo(codes.ResourceExhausted, "too_many_weights", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrTooManyHolds):
 		return withInfo(codes.ResourceExhausted, "too_many_holds", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrTooLarge):
-		return withInfo(codes.InvalidArgument, "too_large", err.Error()+": split the request or use smaller payloads", nil)
+		text := err.Error() + ": split the request or use smaller payloads"
+		return withInfo(codes.InvalidArgument, "too_large", text, nil)
+
 	case errors.Is(err, nodeerror.ErrNoMember):
 		return withInfo(codes.NotFound, "no_such_member", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrMemberExists):
@@ -181,21 +218,22 @@ func Status(err error) *status.Status {
 		return withInfo(codes.FailedPrecondition, "majority", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrRefused):
 		return withInfo(codes.FailedPrecondition, "refused", err.Error(), nil)
+
 	case errors.Is(err, nodeerror.ErrStopped):
 		return withInfo(codes.Unavailable, "stopping", ErrStopping.Error(), nil)
 	case errors.Is(err, context.DeadlineExceeded):
-		return withInfo(codes.DeadlineExceeded, "deadline", "the deadline passed before the request completed", nil)
+		const text = "the deadline passed before the request completed"
+		return withInfo(codes.DeadlineExceeded, "deadline", text, nil)
 	case errors.Is(err, context.Canceled):
-		return withInfo(codes.Canceled, "cancelled", "the client cancelled the request before it completed", nil)
+		const text = "the client cancelled the request before it completed"
+		return withInfo(codes.Canceled, "cancelled", text, nil)
 	}
-	if s, ok := status.FromError(err); ok { // an error from gRPC itself, such as a broken stream
-		return s
-	}
-	return withInfo(codes.Internal, "internal", "internal error: "+err.Error(), nil)
+	return nil
 }
 
+// taskStatus converts an error about one task to a status.
 func taskStatus(e *Task) *status.Status {
-	c := codeStatus[e.Code]
+	mapped := codeStatus[e.Code]
 	meta := map[string]string{}
 	if e.ID != 0 {
 		meta["task_id"] = e.ID.String()
@@ -203,7 +241,7 @@ func taskStatus(e *Task) *status.Status {
 	if e.State != task.None {
 		meta["state"] = e.State.String()
 	}
-	return withInfo(c.code, c.reason, e.Error(), meta)
+	return withInfo(mapped.code, mapped.reason, e.Error(), meta)
 }
 
 const reasonQuota = "quota_exceeded"
@@ -214,23 +252,27 @@ const reasonQuota = "quota_exceeded"
 func quotaStatus(e *task.QuotaError) *status.Status {
 	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
 	if e.Limit == task.LimitRate || e.RetryAfter > 0 {
-		return withRetry(withInfo(codes.ResourceExhausted, "rate_limited", e.Error(), meta), e.RetryAfter)
+		s := withInfo(codes.ResourceExhausted, "rate_limited", e.Error(), meta)
+		return withRetry(s, e.RetryAfter)
 	}
-	meta["used"], meta["max"] = strconv.FormatUint(e.Used, 10), strconv.FormatUint(e.Max, 10)
+
+	meta["used"] = strconv.FormatUint(e.Used, 10)
+	meta["max"] = strconv.FormatUint(e.Max, 10)
 	if e.Limit == task.LimitSessions {
-		return withRetry(withInfo(codes.ResourceExhausted, "too_many_sessions", e.Error(), meta), retryNoMemory)
+		s := withInfo(codes.ResourceExhausted, "too_many_sessions", e.Error(), meta)
+		return withRetry(s, retryNoMemory)
 	}
 	return withInfo(codes.ResourceExhausted, reasonQuota, e.Error(), meta)
 }
 
 // scheduleStatus converts a schedule error to a status.
 func scheduleStatus(e *Schedule) *status.Status {
-	c := codeStatus[e.Code]
+	mapped := codeStatus[e.Code]
 	meta := map[string]string{"schedule": e.Name}
 	if e.ID != 0 {
 		meta["task_id"] = e.ID.String()
 	}
-	return withInfo(c.code, c.reason, e.Error(), meta)
+	return withInfo(mapped.code, mapped.reason, e.Error(), meta)
 }
 
 // status returns the status code and reason of an import error.
@@ -245,33 +287,36 @@ func (e *Import) status() codeReason {
 
 // graphStatus returns the status of the wrapped error, with the ref of the graph's task added.
 func graphStatus(e *InGraph) *status.Status {
-	s := Status(e.Err)
+	inner := Status(e.Err)
 	meta := map[string]string{"ref": e.Ref}
-	for _, d := range s.Details() {
-		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetMetadata()["task_id"] != "" {
+	for _, detail := range inner.Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetMetadata()["task_id"] != "" {
 			meta["task_id"] = info.GetMetadata()["task_id"]
 		}
 	}
-	return withInfo(s.Code(), Reason(s), e.Error(), meta)
+	return withInfo(inner.Code(), Reason(inner), e.Error(), meta)
 }
 
 // maxMessage limits the text of a status. Errors may quote their input, and gRPC copies the text
 // several times into a header.
 const maxMessage = 4 << 10
 
-func withInfo(c codes.Code, reason, text string, meta map[string]string) *status.Status {
-	if len(text) > maxMessage { // the remedy is usually at the end
+// withInfo returns a status with an ErrorInfo. It removes the middle of a text that is too long,
+// because the remedy is usually at the end.
+func withInfo(code codes.Code, reason, text string, meta map[string]string) *status.Status {
+	if len(text) > maxMessage {
 		text = strings.ToValidUTF8(text[:maxMessage/2]+"…"+text[len(text)-maxMessage/2:], "")
 	}
-	return withDetail(status.New(c, text), &errdetails.ErrorInfo{Reason: reason, Domain: errorDomain, Metadata: meta})
+	info := &errdetails.ErrorInfo{Reason: reason, Domain: errorDomain, Metadata: meta}
+	return withDetail(status.New(code, text), info)
 }
 
 func withRetry(s *status.Status, after time.Duration) *status.Status {
 	return withDetail(s, &errdetails.RetryInfo{RetryDelay: durationpb.New(after)})
 }
 
-func withDetail(s *status.Status, d protoadapt.MessageV1) *status.Status {
-	detailed, err := s.WithDetails(d)
+func withDetail(s *status.Status, detail protoadapt.MessageV1) *status.Status {
+	detailed, err := s.WithDetails(detail)
 	if err != nil { // return the status without a detail that cannot be encoded
 		return s
 	}
@@ -300,7 +345,8 @@ func Reason(s *status.Status) string {
 // ErrLeaderReplaced ends a request that was forwarded to a leader that went silent and has a
 // successor. Its detail tells clients to retry at the same member, because the next address in
 // their list may be the former leader's.
-var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome", "the leader was replaced, and the outcome of the request is unknown",
+var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome",
+	"the leader was replaced, and the outcome of the request is unknown",
 	map[string]string{"retry": "here"}).Err()
 
 // hintedError adds the leader's API address to a NotLeaderError, which has only the Raft address.
@@ -313,12 +359,14 @@ func (e *hintedError) Unwrap() error { return e.error }
 
 // WithLeader adds the leader's API address to a NotLeaderError, if it is known.
 func WithLeader(err error, leaderAPI func() string) error {
-	if other, ok := errors.AsType[*nodeerror.NotLeaderError](err); !ok || other.Leader == "" {
+	notLeader, ok := errors.AsType[*nodeerror.NotLeaderError](err)
+	if !ok || notLeader.Leader == "" {
 		return err
 	}
 	return &hintedError{err, leaderAPI()}
 }
 
+// leaderOf returns the address that WithLeader added to err, or "".
 func leaderOf(err error) string {
 	var hinted *hintedError
 	if errors.As(err, &hinted) {
@@ -338,10 +386,10 @@ func LeaderTrailer(err error) metadata.MD {
 
 // OfService reports whether a status code indicates a failure of the service rather than a mistake
 // by the caller.
-func OfService(c codes.Code) bool {
-	switch c {
-	case codes.Unknown, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Unimplemented, codes.Internal,
-		codes.Unavailable, codes.DataLoss:
+func OfService(code codes.Code) bool {
+	switch code {
+	case codes.Unknown, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Unimplemented,
+		codes.Internal, codes.Unavailable, codes.DataLoss:
 		return true
 	}
 	return false
@@ -366,16 +414,17 @@ func Log(log *slog.Logger, method string, err error, s *status.Status) {
 }
 
 // CodeName returns the name of a code as the gRPC documentation spells it, such as NOT_FOUND.
-func CodeName(c codes.Code) string {
-	if c == codes.Canceled { // only Go uses this spelling
+func CodeName(code codes.Code) string {
+	if code == codes.Canceled { // only Go uses this spelling
 		return "CANCELLED"
 	}
-	var b strings.Builder
-	for i, r := range c.String() {
-		if i > 0 && r >= 'A' && r <= 'Z' && c != codes.OK {
-			b.WriteByte('_')
+
+	var name strings.Builder
+	for i, r := range code.String() {
+		if i > 0 && r >= 'A' && r <= 'Z' && code != codes.OK {
+			name.WriteByte('_')
 		}
-		b.WriteRune(r)
+		name.WriteRune(r)
 	}
-	return strings.ToUpper(b.String())
+	return strings.ToUpper(name.String())
 }
