@@ -32,16 +32,21 @@ type scheduleService struct {
 	nameLocks [256]longlock.Mutex // indexed by the hash of a schedule's name; see change
 }
 
-func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRequest) (*pb.PutScheduleResponse, error) {
+// PutSchedule creates or replaces a schedule.
+func (s *scheduleService) PutSchedule(
+	ctx context.Context,
+	req *pb.PutScheduleRequest,
+) (*pb.PutScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
 	if err := unpackSchedule(req); err != nil {
 		return nil, err
 	}
+
+	// A cluster below LevelFeatures is new, and its level is about to rise. If it rises too little,
+	// the proposal is rejected and retried.
 	level := featureLevel(s.node)
-	// A new cluster, whose level is about to rise; if it rises too little, the proposal is rejected
-	// and retried.
 	if level < task.LevelFeatures {
 		level = task.SupportedLevel
 	}
@@ -49,12 +54,14 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if err != nil {
 		return nil, err
 	}
+
 	now, err := s.clock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
+
 	skipped, err := s.checkTicks(ctx, cmd, parsed, req.GetSkipIfEnded())
 	if err != nil {
 		return nil, err
@@ -62,8 +69,14 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if skipped {
 		node.SkipAudit(ctx)
 		warnings = append(warnings, "it is skipped, because all its ticks are in the past")
-		return &pb.PutScheduleResponse{Schedule: viewSchedule(preview(cmd), true), Warnings: warnings, Skipped: new(true)}, nil
+		return &pb.PutScheduleResponse{
+			Schedule: viewSchedule(preview(cmd), true /* whole */),
+			Warnings: warnings,
+			Skipped:  new(true),
+		}, nil
 	}
+
+	// A dry run proposes nothing, so it checks the permissions and the feature level itself.
 	if req.GetDryRun() {
 		if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
 			return nil, err
@@ -71,15 +84,16 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		if need := task.LevelOf(cmd); need >= task.LevelScheduleCalendar && need > level {
 			return nil, raftfsm.ErrLevel
 		}
-		out := viewSchedule(preview(cmd), true)
+		out := viewSchedule(preview(cmd), true /* whole */)
 		out.NextTimes = nextTimes(parsed, cmd.Next)
 		warnings = append(warnings, s.putWarnings(ctx, cmd)...)
 		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 	}
+
 	if err := s.store(ctx, cmd, req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	out, err := s.read(ctx, req.GetName(), false)
+	out, err := s.read(ctx, req.GetName(), false /* stale */)
 	if err != nil {
 		return nil, err
 	}
@@ -94,8 +108,9 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 	if err := node.Scope(ctx, s.node, request); err != nil {
 		return err
 	}
+
 	var unchanged bool
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		unchanged = v.HasSchedule(cmd) && !v.HasResponse(request) // a retry is reported as replayed
 		return nil
 	})
@@ -106,6 +121,7 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 		node.SkipAudit(ctx)
 		return permit.From(ctx).Commands(ctx, cmd)
 	}
+
 	if cmd.Offset, err = s.offsetOfDueTick(ctx, cmd); err != nil {
 		return err
 	}
@@ -115,8 +131,11 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 
 // offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the
 // schedule may fire.
-func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSchedule) (offset task.ZoneOffset, err error) {
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+func (s *scheduleService) offsetOfDueTick(
+	ctx context.Context,
+	cmd *task.PutSchedule,
+) (offset task.ZoneOffset, err error) {
+	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		if old, ok := v.Schedule(cmd.Name); ok && old.Next != 0 {
 			offset = cron.Offset(&cmd.Spec, old.Next, v.FeatureLevel())
 		}
@@ -127,41 +146,58 @@ func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSche
 
 // checkTicks refuses a schedule without a future tick, unless it exists with the same spec or is
 // skipped. A schedule that exists is never skipped, because it would keep firing at its old times.
-func (s *scheduleService) checkTicks(ctx context.Context, cmd *task.PutSchedule, parsed *cron.Schedule, maySkip bool) (skipped bool, err error) {
+func (s *scheduleService) checkTicks(
+	ctx context.Context,
+	cmd *task.PutSchedule,
+	parsed *cron.Schedule,
+	maySkip bool,
+) (skipped bool, err error) {
 	if cmd.Next != 0 {
 		return false, nil
 	}
-	stored, err := s.schedule(ctx, cmd.Name, false)
+
+	stored, err := s.schedule(ctx, cmd.Name, false /* stale */)
+	exists := err == nil
+	if _, missing := errors.AsType[*fault.Schedule](err); !exists && !missing {
+		return false, err
+	}
+	if exists && stored.Spec == cmd.Spec {
+		return false, nil
+	}
+
+	_, hadTick := parsed.Next(time.Unix(0, 0))
+	if !exists && maySkip && hadTick {
+		return true, permit.From(ctx).Commands(ctx, cmd)
+	}
+
 	var remedy string
-	if err == nil {
+	if exists {
 		remedy = "; to stop the existing schedule, delete it"
 	}
-	var missing *fault.Schedule
-	switch _, hadTick := parsed.Next(time.Unix(0, 0)); {
-	case err == nil && stored.Spec == cmd.Spec:
-		return false, nil
-	case err != nil && !errors.As(err, &missing):
-		return false, err
-	case err != nil && maySkip && hadTick:
-		return true, permit.From(ctx).Commands(ctx, cmd)
-	case cmd.Spec.Dialect == task.DialectCalendar:
+	if cmd.Spec.Dialect == task.DialectCalendar {
 		return false, fault.Invalid(
-			"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire%s", remedy)
+			"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire%s",
+			remedy)
 	}
-	return false, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire%s", remedy)
+	return false, fault.Invalid(
+		"spec.end_at is before the first tick: the schedule would never fire%s", remedy)
 }
 
 // clock returns the time after which to look for ticks: the wall clock or the state time, whichever
 // is later.
 func (s *scheduleService) clock(ctx context.Context) (now task.Time, err error) {
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
 		return nil
 	})
 	return now, err
 }
 
-func (s *scheduleService) GetSchedule(ctx context.Context, req *pb.GetScheduleRequest) (*pb.GetScheduleResponse, error) {
+// GetSchedule returns a schedule with its health.
+func (s *scheduleService) GetSchedule(
+	ctx context.Context,
+	req *pb.GetScheduleRequest,
+) (*pb.GetScheduleResponse, error) {
 	lag := node.Lag(s.node, req)
 	out, err := s.read(ctx, req.GetName(), req.GetStale())
 	if err != nil {
@@ -172,29 +208,42 @@ func (s *scheduleService) GetSchedule(ctx context.Context, req *pb.GetScheduleRe
 
 // read returns a schedule with the times at which it fires next.
 func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*pb.Schedule, error) {
-	var v task.Schedule
+	var stored task.Schedule
 	var health *pb.ScheduleHealth
 	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
-		v, health = *found, s.examiner(ctx, view).Schedule(found, s.waits).ScheduleHealth
+		stored = *found
+		health = s.examiner(ctx, view).Schedule(found, s.waits).ScheduleHealth
 	})
 	if err != nil {
 		return nil, err
 	}
-	out := viewSchedule(&v, true)
-	out.Health, out.EffectiveDeadlineSeconds = health, message.Seconds(diagnosis.Deadline(&v))
-	if parsed, err := cron.Stored(&v.Spec); err == nil && v.Next != 0 {
-		out.NextTimes = nextTimes(parsed, v.Next)
+
+	out := viewSchedule(&stored, true /* whole */)
+	out.Health = health
+	out.EffectiveDeadlineSeconds = message.Seconds(diagnosis.Deadline(&stored))
+	if parsed, err := cron.Stored(&stored.Spec); err == nil && stored.Next != 0 {
+		out.NextTimes = nextTimes(parsed, stored.Next)
 	}
 	return out, nil
 }
 
-func (s *scheduleService) schedule(ctx context.Context, name string, stale bool) (out task.Schedule, err error) {
+// schedule returns a copy of a stored schedule.
+func (s *scheduleService) schedule(
+	ctx context.Context,
+	name string,
+	stale bool,
+) (out task.Schedule, err error) {
 	err = s.readSchedule(ctx, name, stale, func(_ *raftfsm.View, found *task.Schedule) { out = *found })
 	return out, err
 }
 
 // readSchedule authorizes the request, and calls fn with the schedule and the view that it is from.
-func (s *scheduleService) readSchedule(ctx context.Context, name string, stale bool, fn func(*raftfsm.View, *task.Schedule)) error {
+func (s *scheduleService) readSchedule(
+	ctx context.Context,
+	name string,
+	stale bool,
+	fn func(*raftfsm.View, *task.Schedule),
+) error {
 	if err := checkScheduleName(name); err != nil {
 		return err
 	}
@@ -220,37 +269,49 @@ func noSchedule(name string) error {
 	return &fault.Schedule{Name: name, Code: task.NoSuchSchedule}
 }
 
-func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedulesRequest) (*pb.ListSchedulesResponse, error) {
+// ListSchedules returns a page of the schedules that the caller may see.
+func (s *scheduleService) ListSchedules(
+	ctx context.Context,
+	req *pb.ListSchedulesRequest,
+) (*pb.ListSchedulesResponse, error) {
 	if err := message.CheckLength("", "prefix", req.GetPrefix(), message.MaxName); err != nil {
 		return nil, err
 	}
+
 	out := &pb.ListSchedulesResponse{Lag: node.Lag(s.node, req)}
-	var err error
-	var exam *diagnosis.Examiner
-	var health *pb.ScheduleHealth // of the schedule that was last found visible
-	size, query := 0, []string{req.GetPrefix()}
+	query := []string{req.GetPrefix()}
 	if req.GetUnhealthy() {
 		query = append(query, "unhealthy")
 	}
 	if req.GetPaused() {
 		query = append(query, "paused")
 	}
-	out.NextCursor, err = visiblePage[task.Schedule]{
-		kind: listSchedules, query: queryHash(nil, query...), stale: req.GetStale(), step: diagnosis.ExaminedAtOnce,
+
+	var (
+		examiner *diagnosis.Examiner // for the view of the last fetch
+		health   *pb.ScheduleHealth  // of the schedule that was last found visible
+		size     int                 // of the response, in bytes
+	)
+
+	page := visiblePage[task.Schedule]{
+		kind:  listSchedules,
+		query: queryHash(nil, query...),
+		stale: req.GetStale(),
+		step:  diagnosis.ExaminedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
-			exam = s.examiner(ctx, v)
+			examiner = s.examiner(ctx, v)
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Schedule) (bool, error) {
-			if !permit.From(ctx).Covers(item.Queues()...) || req.GetPaused() && !item.Paused {
+			if !permit.From(ctx).Covers(item.Queues()...) || (req.GetPaused() && !item.Paused) {
 				return false, nil
 			}
-			health = exam.Schedule(item, s.waits).ScheduleHealth
+			health = examiner.Schedule(item, s.waits).ScheduleHealth
 			return health.GetUnhealthy() || !req.GetUnhealthy(), nil
 		},
 		add: func(item *task.Schedule) bool {
-			view := viewSchedule(item, false)
+			view := viewSchedule(item, false /* whole */)
 			view.Health = health
 			size += proto.Size(view)
 			if size > message.MaxReply && len(out.Schedules) > 0 {
@@ -259,75 +320,98 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 			out.Schedules = append(out.Schedules, view)
 			return true
 		},
-	}.read(ctx, s.node, req)
-	if err != nil {
+	}
+
+	var err error
+	if out.NextCursor, err = page.read(ctx, s.node, req); err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (s *scheduleService) PauseSchedule(ctx context.Context, req *pb.PauseScheduleRequest) (*pb.PauseScheduleResponse, error) {
+// PauseSchedule pauses a schedule.
+func (s *scheduleService) PauseSchedule(
+	ctx context.Context,
+	req *pb.PauseScheduleRequest,
+) (*pb.PauseScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
 	if err := message.CheckLength("", "reason", req.GetReason(), task.MaxScheduleReason); err != nil {
 		return nil, err
 	}
+
 	earlier := s.earlierPause(ctx, req.GetName())
+
 	// The schedule takes the reason from the request's audit note.
-	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), &task.SetSchedulePaused{Name: req.GetName(), Paused: true})
-	if err != nil {
+	cmd := &task.SetSchedulePaused{Name: req.GetName(), Paused: true}
+	if _, err := s.change(ctx, req.GetName(), req.GetRequestId(), cmd); err != nil {
 		return nil, err
 	}
 	return &pb.PauseScheduleResponse{Warning: s.pauseWarning(ctx, req.GetName(), earlier)}, nil
 }
 
 // ResumeSchedule resumes a schedule at its first future tick.
-func (s *scheduleService) ResumeSchedule(ctx context.Context, req *pb.ResumeScheduleRequest) (*pb.ResumeScheduleResponse, error) {
+func (s *scheduleService) ResumeSchedule(
+	ctx context.Context,
+	req *pb.ResumeScheduleRequest,
+) (*pb.ResumeScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
+
+	// The next tick is computed from the stored schedule, so start again if that has changed before
+	// the command is applied.
 	for round := 1; ; round++ {
 		cmd, err := s.resume(ctx, req.GetName())
 		if err != nil {
 			return nil, err
 		}
-		switch res, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd); {
-		case res.Code != task.ResolveAgain:
+		result, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
+		if result.Code != task.ResolveAgain {
 			return &pb.ResumeScheduleResponse{}, err
-		case round == maxRounds:
-			return nil, fault.New(codes.Aborted, "resolve_again", "schedule %q is being changed concurrently: resume it again", cmd.Name)
+		}
+		if round == maxRounds {
+			return nil, fault.New(codes.Aborted, "resolve_again",
+				"schedule %q is being changed concurrently: resume it again", cmd.Name)
 		}
 	}
 }
 
 // resume returns the command that resumes a schedule at its first future tick.
 func (s *scheduleService) resume(ctx context.Context, name string) (*task.SetSchedulePaused, error) {
-	v, err := s.schedule(ctx, name, false)
+	stored, err := s.schedule(ctx, name, false /* stale */)
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := cron.Stored(&v.Spec)
+	parsed, err := cron.Stored(&stored.Spec)
 	if err != nil {
 		return nil, specError(err)
 	}
+
 	now, err := s.clock(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cmd := &task.SetSchedulePaused{Name: v.Name}
+
+	cmd := &task.SetSchedulePaused{Name: stored.Name}
 	if featureLevel(s.node) >= task.LevelScheduleRevision {
-		cmd.Revision = v.Revision
+		cmd.Revision = stored.Revision
 	}
-	cmd.Next, cmd.Due = parsed.Tick(v.Name, now)
+	cmd.Next, cmd.Due = parsed.Tick(stored.Name, now)
 	return cmd, nil
 }
 
-func (s *scheduleService) DeleteSchedule(ctx context.Context, req *pb.DeleteScheduleRequest) (*pb.DeleteScheduleResponse, error) {
+// DeleteSchedule deletes a schedule.
+func (s *scheduleService) DeleteSchedule(
+	ctx context.Context,
+	req *pb.DeleteScheduleRequest,
+) (*pb.DeleteScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), &task.DeleteSchedule{Name: req.GetName()})
+	cmd := &task.DeleteSchedule{Name: req.GetName()}
+	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), cmd)
 	return &pb.DeleteScheduleResponse{}, err
 }
 
@@ -336,79 +420,109 @@ func (s *scheduleService) DeleteSchedule(ctx context.Context, req *pb.DeleteSche
 //
 // Commands on the same name are serialized. Otherwise a command that was authorized while the name
 // was unused could be applied to a schedule that another team has created in the meantime.
-func (s *scheduleService) change(ctx context.Context, name, requestID string, cmd task.Command) (task.Result, error) {
+func (s *scheduleService) change(
+	ctx context.Context,
+	name, requestID string,
+	cmd task.Command,
+) (task.Result, error) {
 	lock := &s.nameLocks[queryHash(nil, name)%uint32(len(s.nameLocks))]
 	lock.Lock()
 	defer lock.Unlock()
-	res, err := node.Propose(ctx, s.node, node.Once(requestID, cmd), false)
-	if res.Code == task.NoSuchSchedule {
-		return res, noSchedule(name)
+
+	result, err := node.Propose(ctx, s.node, node.Once(requestID, cmd), false /* urgent */)
+	if result.Code == task.NoSuchSchedule {
+		return result, noSchedule(name)
 	}
-	return res, err
+	return result, err
 }
 
-func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListScheduleHistoryRequest) (*pb.ListScheduleHistoryResponse, error) {
-	if err := checkScheduleName(req.GetName()); err != nil {
+// ListScheduleHistory returns a page of a schedule's recorded ticks.
+func (s *scheduleService) ListScheduleHistory(
+	ctx context.Context,
+	req *pb.ListScheduleHistoryRequest,
+) (*pb.ListScheduleHistoryResponse, error) {
+	name := req.GetName()
+	if err := checkScheduleName(name); err != nil {
 		return nil, err
 	}
+
 	out := &pb.ListScheduleHistoryResponse{Lag: node.Lag(s.node, req)}
-	var err error
-	out.NextCursor, err = readPage(ctx, s.node, req, listScheduleHistory, queryHash(nil, req.GetName()), req.GetStale(), func(v *raftfsm.View, at *cursor, limit int) (more bool, err error) {
-		if err := permit.From(ctx).Schedule(v, req.GetName()); err != nil {
+	addTicks := func(v *raftfsm.View, at *cursor, limit int) (more bool, err error) {
+		if err := permit.From(ctx).Schedule(v, name); err != nil {
 			return false, err
 		}
-		entries, ok := v.ScheduleLedger(req.GetName(), at.a, limit)
+		entries, ok := v.ScheduleLedger(name, at.a, limit)
 		if !ok {
-			return false, noSchedule(req.GetName())
+			return false, noSchedule(name)
 		}
-		exam := s.examiner(ctx, v)
-		for _, e := range entries {
-			tick := message.ViewTick(req.GetName(), &e)
-			if e.Outcome == task.TickFired && e.Group == task.NoGroup && v.LiveState(e.Task) == task.DeadLetter {
-				tick.Message = strings.TrimSuffix(exam.FailureCause(e.Task)+"; "+tick.Message, "; ")
+
+		examiner := s.examiner(ctx, v)
+		for _, entry := range entries {
+			tick := message.ViewTick(name, &entry)
+			firedOneTask := entry.Outcome == task.TickFired && entry.Group == task.NoGroup
+			if firedOneTask && v.LiveState(entry.Task) == task.DeadLetter {
+				cause := examiner.FailureCause(entry.Task)
+				tick.Message = strings.TrimSuffix(cause+"; "+tick.Message, "; ")
 			}
-			out.Ticks, at.a = append(out.Ticks, tick), e.Sequence
+			out.Ticks = append(out.Ticks, tick)
+			at.a = entry.Sequence
 		}
 		return len(entries) == limit, nil
-	})
+	}
+
+	var err error
+	query := queryHash(nil, name)
+	out.NextCursor, err = readPage(ctx, s.node, req, listScheduleHistory, query, req.GetStale(), addTicks)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerScheduleRequest) (*pb.TriggerScheduleResponse, error) {
+// TriggerSchedule fires a schedule at once, even if it is paused.
+func (s *scheduleService) TriggerSchedule(
+	ctx context.Context,
+	req *pb.TriggerScheduleRequest,
+) (*pb.TriggerScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	cmd, out := &task.TriggerSchedule{Name: req.GetName()}, &pb.TriggerScheduleResponse{}
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		if stored, ok := v.Schedule(cmd.Name); ok {
-			cmd.Offset = cron.Offset(&stored.Spec, max(s.now().UnixMicro(), v.Now()), v.FeatureLevel())
-			if permit.From(ctx).Covers(stored.Queues()...) {
-				out.FailedRuns = s.examiner(ctx, v).FailedRuns(&stored)
-			}
+
+	cmd := &task.TriggerSchedule{Name: req.GetName()}
+	out := &pb.TriggerScheduleResponse{}
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		stored, ok := v.Schedule(cmd.Name)
+		if !ok {
+			return nil // change reports the missing schedule
+		}
+		now := max(s.now().UnixMicro(), v.Now())
+		cmd.Offset = cron.Offset(&stored.Spec, now, v.FeatureLevel())
+		if permit.From(ctx).Covers(stored.Queues()...) {
+			out.FailedRuns = s.examiner(ctx, v).FailedRuns(&stored)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	res, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
+
+	result, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}
-	if len(res.Items) != 1 {
+	if len(result.Items) != 1 {
 		return nil, fault.ErrMixedUp
 	}
-	item := res.Items[0]
+
+	item := result.Items[0]
 	switch {
 	case item.Code != task.OK:
 		return nil, message.TickError(req.GetName(), item)
 	case item.ID == 0:
 		out.Queued = true
 	default:
-		*message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId) = item.ID.String()
+		field := message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId)
+		*field = item.ID.String()
 	}
 	return out, nil
 }

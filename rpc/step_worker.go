@@ -15,33 +15,50 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the methods of StepService that workers call while they run a task with durable
+// steps. Each names the task's lease. Package message converts the journal's entries and writes.
+
 // Suspend ends an attempt until journal entries are ready.
-func (s *stepService) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.SuspendResponse, error) {
+func (s *stepService) Suspend(
+	ctx context.Context,
+	req *pb.SuspendRequest,
+) (*pb.SuspendResponse, error) {
 	return s.workers.Suspend(ctx, req)
 }
 
 // WriteStream stores the text that running steps stream.
-func (s *stepService) WriteStream(ctx context.Context, req *pb.WriteStreamRequest) (*pb.WriteStreamResponse, error) {
+func (s *stepService) WriteStream(
+	ctx context.Context,
+	req *pb.WriteStreamRequest,
+) (*pb.WriteStreamResponse, error) {
 	return s.streams.Write(ctx, req)
 }
 
 // ReadJournal returns a page of the journal of a leased task.
-func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalRequest) (*pb.ReadJournalResponse, error) {
+func (s *stepService) ReadJournal(
+	ctx context.Context,
+	req *pb.ReadJournalRequest,
+) (*pb.ReadJournalResponse, error) {
 	id, err := message.TaskID("task_id", req.GetTaskId())
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pb.ReadJournalResponse{Journal: &pb.Journal{}}
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		if !permit.From(ctx).Leases(v, id) {
 			return &fault.Task{ID: id, Code: task.NotLive}
 		}
 		if _, token, held := v.LeaseOf(id); !held || token != req.GetToken() {
 			return &fault.Task{ID: id, Code: task.StaleToken}
 		}
+
 		changes := v.JournalChanges(id, req.GetSince(), req.GetAfter(), message.JournalPage)
-		if err := v.JournalValues(id, changes.Entries); err != nil || changes.Total+uint32(len(changes.Iterations)) == 0 {
+		if err := v.JournalValues(id, changes.Entries); err != nil {
 			return err
+		}
+		if changes.Total+uint32(len(changes.Iterations)) == 0 {
+			return nil
 		}
 		out.Journal = message.WorkerJournal(&changes.JournalPage)
 		if v.FeatureLevel() >= task.LevelJournalVersions {
@@ -63,14 +80,18 @@ type journalWrites struct {
 
 // WriteJournal applies the writes of a worker's tasks. One task's invalid or refused write does not
 // affect the others.
-func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequest) (*pb.WriteJournalResponse, error) {
-	switch n := len(req.GetWrites()); {
-	case n == 0:
+func (s *stepService) WriteJournal(
+	ctx context.Context,
+	req *pb.WriteJournalRequest,
+) (*pb.WriteJournalResponse, error) {
+	switch count := len(req.GetWrites()); {
+	case count == 0:
 		return nil, fault.Invalid("writes is required: at least one write")
-	case n > message.MaxJournalWrites:
-		return nil, fault.OverLimit("writes", n, "elements", message.MaxJournalWrites, fault.SplitRequest)
+	case count > message.MaxJournalWrites:
+		return nil, fault.OverLimit(
+			"writes", count, "elements", message.MaxJournalWrites, fault.SplitRequest)
 	}
-	out := &pb.WriteJournalResponse{Results: make([]*pb.JournalWriteResult, len(req.GetWrites()))}
+
 	writes := make([]task.JournalWrite, len(req.GetWrites()))
 	refusals := make([]error, len(writes))
 	level := featureLevel(s.node)
@@ -83,65 +104,109 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 	if err := permit.From(ctx).JournalWrites(ctx, writes, refusals); err != nil {
 		return nil, err
 	}
-	var steps, children journalWrites
-	for i := range writes {
-		out.Results[i] = &pb.JournalWriteResult{}
-		group := &steps
-		if writes[i].Child != nil {
-			group = &children
-		}
-		if refusals[i] == nil && (i == 0 || writes[i].ID != writes[i-1].ID) {
-			s.workers.RenewAs(ctx, s.workers.HolderOf(task.LeaseRef{ID: writes[i].ID, Token: writes[i].Token}))
-		}
-		if refusals[i] == nil && writes[i].Kind != task.NoEntry {
-			var pause time.Duration
-			pause, refusals[i] = s.node.AdmitStep(writes[i].ID)
-			out.Results[i].PauseSeconds = pause.Seconds()
-		}
-		if refusals[i] != nil {
-			out.Results[i].Error = fault.Part(refusals[i])
-			continue
-		}
-		group.writes, group.results = append(group.writes, writes[i]), append(group.results, out.Results[i])
-	}
+
+	// Children are new tasks, which a full member refuses. They are proposed separately, because that
+	// must not fail the steps of tasks that are about to free memory.
+	results, steps, children := s.admitWrites(ctx, writes, refusals)
 	budget := message.MaxReply
-	if err := s.apply(ctx, steps, true, &budget); err != nil {
+	if err := s.apply(ctx, steps, true /* urgent */, &budget); err != nil {
 		return nil, err
 	}
-	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that
-	// are about to free memory.
-	var limited error
-	if len(children.writes) > 0 {
-		limited = access.From(ctx).TakeRate()
-	}
-	err := limited
-	if err == nil {
-		err = s.apply(ctx, children, false, &budget)
-	}
-	if limited != nil || errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace) {
-		for _, r := range children.results {
-			r.Error = fault.Part(err)
-		}
-	} else if err != nil {
+	if err := s.applyChildren(ctx, children, &budget); err != nil {
 		return nil, err
 	}
-	return out, nil
+	return &pb.WriteJournalResponse{Results: results}, nil
 }
 
-// apply proposes writes and sets their results. budget is the number of bytes of values that the
-// response can still hold.
-func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, budget *int) error {
-	var commands []task.Command
-	for rest := g.writes; len(rest) > 0; {
-		n, size := 1, message.WriteSize(&rest[0])
-		for ; n < len(rest); n++ {
-			size += message.WriteSize(&rest[n])
+// admitWrites returns a result for each write, and divides the admitted writes into those that
+// spawn children and the rest. refusals[i] is the reason why writes[i] is already refused, or nil.
+// It also renews the sessions that hold the writes' leases.
+func (s *stepService) admitWrites(
+	ctx context.Context,
+	writes []task.JournalWrite,
+	refusals []error,
+) (results []*pb.JournalWriteResult, steps, children journalWrites) {
+	results = make([]*pb.JournalWriteResult, len(writes))
+	for i := range writes {
+		write := &writes[i]
+		refusal := refusals[i]
+		result := &pb.JournalWriteResult{}
+		results[i] = result
+
+		firstOfTask := i == 0 || write.ID != writes[i-1].ID
+		if refusal == nil && firstOfTask {
+			holder := s.workers.HolderOf(task.LeaseRef{ID: write.ID, Token: write.Token})
+			s.workers.RenewAs(ctx, holder)
+		}
+		if refusal == nil && write.Kind != task.NoEntry {
+			var pause time.Duration
+			pause, refusal = s.node.AdmitStep(write.ID)
+			result.PauseSeconds = pause.Seconds()
+		}
+		if refusal != nil {
+			result.Error = fault.Part(refusal)
+			continue
+		}
+
+		group := &steps
+		if write.Child != nil {
+			group = &children
+		}
+		group.writes = append(group.writes, *write)
+		group.results = append(group.results, result)
+	}
+	return results, steps, children
+}
+
+// applyChildren is like apply, for the writes that spawn children. The caller's rate limit, or a
+// lack of memory or disk space, fails only these writes and not the request.
+func (s *stepService) applyChildren(ctx context.Context, children journalWrites, budget *int) error {
+	if len(children.writes) == 0 {
+		return nil
+	}
+
+	refusal := access.From(ctx).TakeRate()
+	if refusal == nil {
+		err := s.apply(ctx, children, false /* urgent */, budget)
+		if !errors.Is(err, raftfsm.ErrNoMemory) && !errors.Is(err, raftfsm.ErrNoSpace) {
+			return err
+		}
+		refusal = err
+	}
+
+	for _, result := range children.results {
+		result.Error = fault.Part(refusal)
+	}
+	return nil
+}
+
+// splitWrites divides writes among commands of up to message.PartBytes each. A larger write gets a
+// command of its own.
+func splitWrites(writes []task.JournalWrite) (commands []task.Command) {
+	for len(writes) > 0 {
+		count := 1
+		size := message.WriteSize(&writes[0])
+		for ; count < len(writes); count++ {
+			size += message.WriteSize(&writes[count])
 			if size > message.PartBytes {
 				break
 			}
 		}
-		commands, rest = append(commands, &task.WriteJournal{Writes: rest[:n]}), rest[n:]
+		commands = append(commands, &task.WriteJournal{Writes: writes[:count]})
+		writes = writes[count:]
 	}
+	return commands
+}
+
+// apply proposes writes and sets their results. budget is the number of bytes of values that the
+// response can still hold.
+func (s *stepService) apply(
+	ctx context.Context,
+	group journalWrites,
+	urgent bool,
+	budget *int,
+) error {
+	commands := splitWrites(group.writes)
 	if len(commands) == 0 {
 		return nil
 	}
@@ -149,15 +214,18 @@ func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, b
 	if err != nil {
 		return err
 	}
-	next := 0
-	for _, res := range results {
-		for i, item := range res.Items {
-			w, out := &g.writes[next], g.results[next]
+
+	next := 0 // index in the group, which runs on across the commands
+	for _, result := range results {
+		for i, item := range result.Items {
+			write := &group.writes[next]
+			out := group.results[next]
 			next++
-			refusal := writeRefusal(w, item)
+
+			refusal := writeRefusal(write, item)
 			if refusal == nil {
-				refusal = s.setResult(ctx, out, &res, i, budget)
-				s.streams.Written(ctx, w, &res.Written[i])
+				refusal = s.setResult(ctx, out, &result, i, budget)
+				s.streams.Written(ctx, write, &result.Written[i])
 			}
 			if refusal != nil {
 				out.Error = fault.Part(refusal)
@@ -168,22 +236,31 @@ func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, b
 }
 
 // setResult converts the result of the i-th write of a command, which was accepted.
-func (s *stepService) setResult(ctx context.Context, out *pb.JournalWriteResult, res *task.Result, i int, budget *int) error {
+func (s *stepService) setResult(
+	ctx context.Context,
+	out *pb.JournalWriteResult,
+	result *task.Result,
+	i int,
+	budget *int,
+) error {
 	var notes task.WriteNotes
-	if res.Notes != nil {
-		notes = res.Notes[i]
+	if result.Notes != nil {
+		notes = result.Notes[i]
 	}
-	out.Iteration, out.CancelRequested = notes.Iteration, notes.CancelRequested
+	out.Iteration = notes.Iteration
+	out.CancelRequested = notes.CancelRequested
 	if notes.AttemptsLeft != 0 {
 		out.AttemptsLeft = new(uint32(notes.AttemptsLeft))
 	}
-	if res.Written[i].Kind == task.NoEntry {
+	if result.Written[i].Kind == task.NoEntry {
 		return nil
 	}
-	id := res.Items[i].ID
-	if err := s.readValue(ctx, id, res.Written[i:i+1], budget); err != nil {
+
+	id := result.Items[i].ID
+	if err := s.readValue(ctx, id, result.Written[i:i+1], budget); err != nil {
 		return err
 	}
+
 	var candidates []*pb.JournalEntry
 	for k := range notes.Candidates {
 		if err := s.readValue(ctx, id, notes.Candidates[k:k+1], budget); err != nil {
@@ -191,46 +268,62 @@ func (s *stepService) setResult(ctx context.Context, out *pb.JournalWriteResult,
 		}
 		candidates = append(candidates, message.ViewEntry(&notes.Candidates[k]))
 	}
-	out.Entry = message.WorkerEntry(&res.Written[i])
-	out.Existing = res.Items[i].Code == task.Existing
+
+	out.Entry = message.WorkerEntry(&result.Written[i])
+	out.Existing = result.Items[i].Code == task.Existing
 	out.Candidates = candidates
 	return nil
 }
 
-func writeRefusal(w *task.JournalWrite, item task.Item) error {
+// writeRefusal returns the reason why the state machine refused a write, or nil if it accepted it.
+func writeRefusal(write *task.JournalWrite, item task.Item) error {
 	switch item.Code {
 	case task.OK, task.Existing:
 		return nil
 	case task.NoSuchBatch, task.BatchClosed:
-		return &fault.Batch{ID: w.Child.Batch, Code: item.Code}
+		return &fault.Batch{ID: write.Child.Batch, Code: item.Code}
 	case task.QuotaExceeded:
-		return w.Child.Refusal()
+		return write.Child.Refusal()
 	case task.NotLive, task.StaleToken, task.JournalFull, task.JournalChanged:
 		return &fault.Task{ID: item.ID, Code: item.Code}
 	case task.Invalid:
-		if w.Kind == task.EntryRace {
-			return fault.Invalid("candidates must be numbers of sleeps, signals and children in the journal, and one must not be cancelled; " +
-				"to race the losers of a race again, set keep in that race")
+		if write.Kind == task.EntryRace {
+			return fault.Invalid(
+				"candidates must be numbers of sleeps, signals and children in the journal, and one must not be cancelled; " +
+					"to race the losers of a race again, set keep in that race")
 		}
 	}
 	return item.Code // an error about the child's queue
 }
 
-// readValue loads the value of a single entry if it is on disk, and charges its size to the
-// response's budget.
-func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.JournalEntry, budget *int) error {
-	e := &entry[0]
-	if !e.Omitted {
-		if int(e.ValueLen) > *budget {
-			return fault.Unavailable("overloaded", "the response is too large to include the value of %q: repeat this write", e.Name)
+// readValue loads the value of an entry if it is on disk, and charges its size to the response's
+// budget. The entry is passed as a slice of one element, which View.JournalValues fills in place.
+func (s *stepService) readValue(
+	ctx context.Context,
+	id task.ID,
+	entries []task.JournalEntry,
+	budget *int,
+) error {
+	entry := &entries[0]
+	if !entry.Omitted {
+		if int(entry.ValueLen) > *budget {
+			return fault.Unavailable("overloaded",
+				"the response is too large to include the value of %q: repeat this write", entry.Name)
 		}
-		*budget -= int(e.ValueLen)
+		*budget -= int(entry.ValueLen)
 	}
-	if !e.OnDisk {
+	if !entry.OnDisk {
 		return nil
 	}
-	if err := s.node.Read(ctx, true, func(v *raftfsm.View) error { return v.JournalValues(id, entry) }); err != nil {
-		return fault.Unavailable("resolve_again", "read the value of %q, which may have been removed during the request: %v", e.Name, err)
+
+	err := s.node.Read(ctx, true /* stale */, func(v *raftfsm.View) error {
+		return v.JournalValues(id, entries)
+	})
+	if err != nil {
+		return fault.Unavailable("resolve_again",
+			"read the value of %q, which may have been removed during the request: %v",
+			entry.Name, err)
 	}
 	return nil
+
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file converts between the API's messages for durable steps and the journal types of package
+// task. The View functions convert entries for responses. The others validate and convert requests:
+// a worker's writes and suspensions, signals, and the results that operators supply.
+
 const (
 	// MaxJournalWrites limits the writes in one WriteJournal request.
 	MaxJournalWrites = 1000
@@ -24,68 +28,104 @@ const (
 const keptValues = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
 
 var entryKinds = [...]pb.JournalEntry_Kind{
-	task.EntryStep: pb.JournalEntry_step, task.EntryCheckpoint: pb.JournalEntry_checkpoint, task.EntrySleep: pb.JournalEntry_sleep,
-	task.EntrySignal: pb.JournalEntry_signal, task.EntryChild: pb.JournalEntry_child, task.EntryRace: pb.JournalEntry_race,
-	task.EntryMessage: pb.JournalEntry_message,
+	task.EntryStep:       pb.JournalEntry_step,
+	task.EntryCheckpoint: pb.JournalEntry_checkpoint,
+	task.EntrySleep:      pb.JournalEntry_sleep,
+	task.EntrySignal:     pb.JournalEntry_signal,
+	task.EntryChild:      pb.JournalEntry_child,
+	task.EntryRace:       pb.JournalEntry_race,
+	task.EntryMessage:    pb.JournalEntry_message,
 }
 
 var entryStates = [...]pb.JournalEntry_State{
-	task.EntryPending: pb.JournalEntry_pending, task.EntryDone: pb.JournalEntry_done, task.EntryFailed: pb.JournalEntry_failed,
-	task.EntryTimedOut: pb.JournalEntry_timed_out, task.EntryCancelled: pb.JournalEntry_cancelled,
+	task.EntryPending:   pb.JournalEntry_pending,
+	task.EntryDone:      pb.JournalEntry_done,
+	task.EntryFailed:    pb.JournalEntry_failed,
+	task.EntryTimedOut:  pb.JournalEntry_timed_out,
+	task.EntryCancelled: pb.JournalEntry_cancelled,
 }
 
 // ViewJournal converts a page whose values are not on disk. It returns nil for an empty journal.
-func ViewJournal(p *task.JournalPage) *pb.Journal {
-	if p == nil || p.Total == 0 && len(p.Iterations) == 0 {
+func ViewJournal(page *task.JournalPage) *pb.Journal {
+	if page == nil || (page.Total == 0 && len(page.Iterations) == 0) {
 		return nil
 	}
-	out := &pb.Journal{Total: p.Total, More: p.More, Entries: make([]*pb.JournalEntry, len(p.Entries)), MessageDigests: p.Digests}
-	for i := range p.Entries {
-		out.Entries[i] = ViewEntry(&p.Entries[i])
+
+	out := &pb.Journal{
+		Total:          page.Total,
+		More:           page.More,
+		Entries:        make([]*pb.JournalEntry, len(page.Entries)),
+		MessageDigests: page.Digests,
 	}
-	if len(p.Iterations) > 0 {
-		out.Iterations = make(map[string]uint32, len(p.Iterations))
+	for i := range page.Entries {
+		out.Entries[i] = ViewEntry(&page.Entries[i])
 	}
-	for _, i := range p.Iterations {
-		out.Iterations[i.Prefix] = i.Number
+
+	if len(page.Iterations) > 0 {
+		out.Iterations = make(map[string]uint32, len(page.Iterations))
+	}
+	for _, iteration := range page.Iterations {
+		out.Iterations[iteration.Prefix] = iteration.Number
 	}
 	return out
 }
 
 // SetJournalVersion adds what a worker needs to update its copy of a journal to a page of changes.
-func SetJournalVersion(out *pb.Journal, c *task.JournalChanges) {
-	out.Version = c.Version
-	for _, r := range c.Unchanged {
+func SetJournalVersion(out *pb.Journal, changes *task.JournalChanges) {
+	out.Version = changes.Version
+	for _, r := range changes.Unchanged {
 		out.Unchanged = append(out.Unchanged, &pb.NumberRange{First: r.First, Last: r.Last})
 	}
 }
 
 // ViewEntry converts one entry.
-func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
+func ViewEntry(entry *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
-		Number: e.Number, Kind: entryKinds[e.Kind], Name: e.Name, State: entryStates[e.State], Revision: e.Revision, Awaited: e.Awaited,
-		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
-		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
-		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
-		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run), Attempt: ifSet(e.Attempt),
-		Supplied: ifSet(e.Supplied), SaveNumber: ifSet(e.SaveNumber),
+		Number:        entry.Number,
+		Kind:          entryKinds[entry.Kind],
+		Name:          entry.Name,
+		State:         entryStates[entry.State],
+		Revision:      entry.Revision,
+		Awaited:       entry.Awaited,
+		StartedAt:     Timestamp(entry.StartedAt),
+		FinishedAt:    Timestamp(entry.FinishedAt),
+		Deadline:      Timestamp(entry.Deadline),
+		Position:      entry.Position,
+		Provisional:   entry.Provisional,
+		Reopened:      entry.Reopened,
+		Interrupted:   entry.Interrupted,
+		Mailbox:       entry.Mailbox,
+		Candidates:    entry.Candidates,
+		Confirmed:     ifSet(entry.Confirmed),
+		ByOperator:    ifSet(entry.ByOperator),
+		Keep:          ifSet(entry.Keep),
+		MessageDigest: ifSet(entry.Digest),
+		Starts:        ifSet(entry.Starts),
+		Run:           ifSet(entry.Run),
+		Attempt:       ifSet(entry.Attempt),
+		Supplied:      ifSet(entry.Supplied),
+		SaveNumber:    ifSet(entry.SaveNumber),
 	}
-	if task.NamesBackoff(e.Kind, e.Name) {
-		out.Backoff = new(!e.PlainSleep)
+	if task.NamesBackoff(entry.Kind, entry.Name) {
+		out.Backoff = new(!entry.PlainSleep)
 	}
+
 	switch {
-	case e.State != task.EntryFailed:
-		out.Value = e.Value
-		out.ValueBytes = e.ValueLen
-		out.ValueOmitted = e.Omitted
-	case e.Omitted:
+	case entry.State != task.EntryFailed:
+		out.Value = entry.Value
+		out.ValueBytes = entry.ValueLen
+		out.ValueOmitted = entry.Omitted
+	case entry.Omitted:
 		out.Error = "the error text was not kept: " + keptValues
 	default:
-		text := max(len(e.Value)-int(e.DetailLen), 0)
-		out.Error, out.ErrorDetail = strings.ToValidUTF8(string(e.Value[:text]), "\uFFFD"), e.Value[text:]
+		// The value of a failed entry is the error's text, followed by its detail.
+		textLen := max(len(entry.Value)-int(entry.DetailLen), 0)
+		out.Error = strings.ToValidUTF8(string(entry.Value[:textLen]), "\uFFFD")
+		out.ErrorDetail = entry.Value[textLen:]
 	}
-	if e.Child != 0 {
-		out.ChildId = e.Child.String()
+
+	if entry.Child != 0 {
+		out.ChildId = entry.Child.String()
 	}
 	return out
 }
@@ -118,105 +158,149 @@ func parseEntryKind(kind pb.JournalEntry_Kind) (task.EntryKind, error) {
 }
 
 // JournalWrite checks and converts a write. It shares the request's strings and values.
-func (l Limits) JournalWrite(in *pb.JournalWrite) (w task.JournalWrite, err error) {
-	w = task.JournalWrite{Token: in.GetToken(), Name: in.GetName(), Revision: in.GetRevision(), Forget: in.GetForget(), Cancel: in.GetCancel()}
-	if w.ID, err = TaskID("task_id", in.GetTaskId()); err != nil {
-		return w, err
+func (l Limits) JournalWrite(in *pb.JournalWrite) (write task.JournalWrite, err error) {
+	write = task.JournalWrite{
+		Token:    in.GetToken(),
+		Name:     in.GetName(),
+		Revision: in.GetRevision(),
+		Forget:   in.GetForget(),
+		Cancel:   in.GetCancel(),
 	}
-	if w.Token == 0 {
-		return w, fault.Invalid("token is required: the lease's token")
+	if write.ID, err = TaskID("task_id", in.GetTaskId()); err != nil {
+		return write, err
 	}
-	if in.GetKind() != pb.JournalEntry_kind_unspecified || w.Name != "" || len(w.Forget)+len(w.Cancel)+len(in.GetConfirm()) == 0 {
-		if w.Kind, err = parseEntryKind(in.GetKind()); err != nil {
-			return w, err
+	if write.Token == 0 {
+		return write, fault.Invalid("token is required: the lease's token")
+	}
+
+	// A write that forgets, cancels or confirms other entries need not have an entry of its own.
+	hasEntry := in.GetKind() != pb.JournalEntry_kind_unspecified || write.Name != ""
+	changesOthers := len(write.Forget)+len(write.Cancel)+len(in.GetConfirm()) > 0
+	if hasEntry || !changesOthers {
+		if write.Kind, err = parseEntryKind(in.GetKind()); err != nil {
+			return write, err
 		}
-		if err = CheckEntryName(w.Name); err != nil {
-			return w, err
+		if err = CheckEntryName(write.Name); err != nil {
+			return write, err
 		}
 	}
-	if w.Duration, err = Microseconds("", "seconds", in.GetSeconds()); err != nil {
-		return w, err
+
+	if write.Duration, err = Microseconds("", "seconds", in.GetSeconds()); err != nil {
+		return write, err
 	}
-	if w.Value, err = bytesOrJSON("value", in.GetValue(), in.GetValueJson(), task.MaxEntryValue); err != nil {
-		return w, err
+	write.Value, err = bytesOrJSON("value", in.GetValue(), in.GetValueJson(), task.MaxEntryValue)
+	if err != nil {
+		return write, err
 	}
+
 	switch {
-	case len(w.Value) > 0 && w.Kind != task.EntryStep && w.Kind != task.EntryCheckpoint:
-		return w, fault.Invalid("value applies only to a step or checkpoint")
-	case in.GetError() != "" && (w.Kind != task.EntryStep || len(w.Value) > 0):
-		return w, fault.Invalid("error applies only to a step without a value")
-	case (in.GetChild() != nil) != (w.Kind == task.EntryChild):
-		return w, fault.Invalid("child is required for the kind child, and not allowed for other kinds")
+	case len(write.Value) > 0 && write.Kind != task.EntryStep && write.Kind != task.EntryCheckpoint:
+		return write, fault.Invalid("value applies only to a step or checkpoint")
+	case in.GetError() != "" && (write.Kind != task.EntryStep || len(write.Value) > 0):
+		return write, fault.Invalid("error applies only to a step without a value")
+	case (in.GetChild() != nil) != (write.Kind == task.EntryChild):
+		return write, fault.Invalid(
+			"child is required for the kind child, and not allowed for other kinds")
 	case in.GetError() != "":
-		w.Failed, w.Value = true, []byte(CutText(in.GetError(), MaxErrorText))
-	case w.Kind == task.EntryChild:
-		if w.Child, err = l.child(in.GetChild()); err != nil {
-			return w, err
+		write.Failed = true
+		write.Value = []byte(CutText(in.GetError(), MaxErrorText))
+	case write.Kind == task.EntryChild:
+		if write.Child, err = l.child(in.GetChild()); err != nil {
+			return write, err
 		}
 	}
-	return w, stepRules(&w, in)
+	return write, stepRules(&write, in)
 }
 
 var reopens = [...]pb.JournalWrite_Reopen{
-	task.ReopenNever: pb.JournalWrite_never, task.ReopenByRetry: pb.JournalWrite_by_retry, task.ReopenByOperator: pb.JournalWrite_by_operator,
-	task.ReopenAlways: pb.JournalWrite_always,
+	task.ReopenNever:      pb.JournalWrite_never,
+	task.ReopenByRetry:    pb.JournalWrite_by_retry,
+	task.ReopenByOperator: pb.JournalWrite_by_operator,
+	task.ReopenAlways:     pb.JournalWrite_always,
 }
 
 // stepRules checks and converts the fields of a write that require task.LevelStepRules.
-func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
-	w.Detail = in.GetErrorDetail()
-	w.Confirm = in.GetConfirm()
-	w.ConfirmsFailures = in.GetConfirmsFailures()
-	w.ForgetPrefix = in.GetForgetPrefix()
-	w.Mailbox = in.GetMailbox()
-	w.Candidates = in.GetCandidates()
-	w.Keep = in.GetKeep()
-	w.Interrupt = in.GetInterrupt()
-	w.Run = in.GetRun()
-	w.Stopped = in.GetStopped()
-	w.Attempt = in.GetAttempt()
-	w.DelayRequested = in.GetDelayRequested()
-	w.PlainSleep, w.SaveNumber = isPlainSleep(w.Kind, w.Name, in.Backoff), in.GetSaveNumber()
+func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
+	write.Detail = in.GetErrorDetail()
+	write.Confirm = in.GetConfirm()
+	write.ConfirmsFailures = in.GetConfirmsFailures()
+	write.ForgetPrefix = in.GetForgetPrefix()
+	write.Mailbox = in.GetMailbox()
+	write.Candidates = in.GetCandidates()
+	write.Keep = in.GetKeep()
+	write.Interrupt = in.GetInterrupt()
+	write.Run = in.GetRun()
+	write.Stopped = in.GetStopped()
+	write.Attempt = in.GetAttempt()
+	write.DelayRequested = in.GetDelayRequested()
+	write.PlainSleep = isPlainSleep(write.Kind, write.Name, in.Backoff)
+	write.SaveNumber = in.GetSaveNumber()
 	reopen := slices.Index(reopens[:], in.GetReopen())
-	w.Reopen = task.Reopen(max(reopen, 0))
+	write.Reopen = task.Reopen(max(reopen, 0))
+
 	switch {
-	case w.Kind == task.EntryMessage:
+	case write.Kind == task.EntryMessage:
 		return fault.Invalid("a worker cannot write a message: send it with SignalTask")
 	case reopen < 0:
 		return fault.Invalid("reopen must be never, by_retry, by_operator or always")
-	case w.Reopen == task.ReopenAlways && !w.Run:
-		return fault.Invalid("reopen always requires run")
-	case !w.Failed && (len(w.Detail) > 0 || reopen != 0):
-		return fault.Invalid("error_detail and reopen apply only to a step with an error")
-	case len(w.Detail) > task.MaxErrorDetail:
-		return fault.OverLimit("error_detail", len(w.Detail), "bytes", task.MaxErrorDetail, "shorten it or leave it out")
-	case (len(w.Candidates) > 0) != (w.Kind == task.EntryRace), w.Keep && w.Kind != task.EntryRace:
-		return fault.Invalid("candidates is required for the kind race; candidates and keep are not allowed for other kinds")
-	case w.Interrupt && (w.Kind != task.EntryStep || w.Failed || len(w.Value) > 0):
-		return fault.Invalid("interrupt applies only to a step without a value or error")
-	case w.Stopped && !w.Interrupt, w.Run && !w.Interrupt && !w.Failed:
-		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
-	case w.Attempt != 0 && !w.Failed, w.Attempt > task.MaxStepAttempt:
-		return fault.Invalid("attempt applies only to a step with an error, and is at most %d", task.MaxStepAttempt)
-	case w.DelayRequested && w.Attempt == 0:
-		return fault.Invalid("delay_requested requires attempt")
-	case in.GetBackoff() && !task.NamesBackoff(w.Kind, w.Name):
-		return fault.Invalid("backoff applies only to a sleep named \"NAME (retry)\", where NAME is the step's name")
-	case w.SaveNumber != 0 && w.Kind != task.EntryCheckpoint:
-		return fault.Invalid("save_number applies only to a checkpoint")
-	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
-		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
-	case in.GetUntil() == nil:
-	case w.Kind != task.EntrySleep || w.Duration != 0:
+	}
+	if err := checkCombination(write, in); err != nil {
+		return err
+	}
+
+	switch until := in.GetUntil(); {
+	case until == nil:
+	case write.Kind != task.EntrySleep || write.Duration != 0:
 		return fault.Invalid("until applies only to a sleep without seconds")
-	case in.GetUntil().GetSeconds() <= 0: // any time in the past ends the sleep at once
-		w.Until = 1
+	case until.GetSeconds() <= 0: // any time in the past ends the sleep at once
+		write.Until = 1
 	default:
-		if w.Until, err = Moment("", "until", in.GetUntil()); err != nil {
+		if write.Until, err = Moment("", "until", until); err != nil {
 			return err
 		}
 	}
-	return CheckLength("", "forget_prefix", w.ForgetPrefix, task.MaxEntryName)
+	return CheckLength("", "forget_prefix", write.ForgetPrefix, task.MaxEntryName)
+}
+
+// checkCombination checks that the fields which stepRules has converted suit the kind of the write
+// and each other.
+func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
+	isRace := write.Kind == task.EntryRace
+	switch {
+	case write.Reopen == task.ReopenAlways && !write.Run:
+		return fault.Invalid("reopen always requires run")
+	case !write.Failed && (len(write.Detail) > 0 || write.Reopen != task.ReopenNever):
+		return fault.Invalid("error_detail and reopen apply only to a step with an error")
+	case len(write.Detail) > task.MaxErrorDetail:
+		return fault.OverLimit("error_detail", len(write.Detail), "bytes", task.MaxErrorDetail,
+			"shorten it or leave it out")
+
+	case (len(write.Candidates) > 0) != isRace, write.Keep && !isRace:
+		return fault.Invalid(
+			"candidates is required for the kind race; candidates and keep are not allowed for other kinds")
+
+	case write.Interrupt && (write.Kind != task.EntryStep || write.Failed || len(write.Value) > 0):
+		return fault.Invalid("interrupt applies only to a step without a value or error")
+	case write.Stopped && !write.Interrupt, write.Run && !write.Interrupt && !write.Failed:
+		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
+
+	case write.Attempt != 0 && !write.Failed, write.Attempt > task.MaxStepAttempt:
+		return fault.Invalid("attempt applies only to a step with an error, and is at most %d",
+			task.MaxStepAttempt)
+	case write.DelayRequested && write.Attempt == 0:
+		return fault.Invalid("delay_requested requires attempt")
+	case in.GetBackoff() && !task.NamesBackoff(write.Kind, write.Name):
+		return fault.Invalid(
+			"backoff applies only to a sleep named \"NAME (retry)\", where NAME is the step's name")
+
+	case write.SaveNumber != 0 && write.Kind != task.EntryCheckpoint:
+		return fault.Invalid("save_number applies only to a checkpoint")
+	case write.Mailbox != "" && (write.Kind != task.EntrySignal || CheckEntryName(write.Mailbox) != nil):
+		return fault.Invalid(
+			"mailbox applies only to a signal, and has up to %d bytes without control characters",
+			task.MaxEntryName)
+	}
+	return nil
 }
 
 // isPlainSleep reports whether the field backoff says that an entry is not the backoff that its
@@ -227,20 +311,25 @@ func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
 
 // LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one.
 // Confirmations are not needed below task.LevelStepRules.
-func LimitWrite(w *task.JournalWrite, level uint32) error {
-	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
-	w.DelayRequested = w.DelayRequested && level >= task.LevelFailureStreaks
+func LimitWrite(write *task.JournalWrite, level uint32) error {
+	write.ConfirmsFailures = write.ConfirmsFailures && level >= task.LevelStepRules
+	write.DelayRequested = write.DelayRequested && level >= task.LevelFailureStreaks
 	if level < task.LevelStepRepairs {
-		w.PlainSleep, w.SaveNumber = false, 0
+		write.PlainSleep = false
+		write.SaveNumber = 0
 	}
 	if level >= task.LevelStepAttempts {
-		adoptAttempt(w)
+		adoptAttempt(write)
 	}
-	if option, required := newestOption(w.Child); level < required {
-		return fault.Invalid("child.%s requires feature level %d: finish upgrading all members", option, required)
+
+	if option, required := newestOption(write.Child); level < required {
+		return fault.Invalid("child.%s requires feature level %d: finish upgrading all members",
+			option, required)
 	}
-	if required := w.Level(); level < required && w.UsesStepRules() {
-		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", required)
+	if required := write.Level(); level < required && write.UsesStepRules() {
+		return fault.Invalid(
+			"the write has a field that requires feature level %d: finish upgrading all members",
+			required)
 	}
 	return nil
 }
@@ -266,43 +355,58 @@ func (l Limits) Start(req *pb.SignalTaskRequest) (*task.NewTask, error) {
 	in.Queue = req.GetQueue()
 	in.UniqueKey = req.GetUniqueKey()
 	in.UniqueMode = pb.UniqueMode_reject
-	t := new(task.NewTask)
-	switch err := l.NewTask(t, in); {
-	case err != nil:
+
+	out := new(task.NewTask)
+	if err := l.NewTask(out, in); err != nil {
 		return nil, fault.Invalid("start.%v", err)
-	case len(t.DependsOn)+len(t.Edges) > 0 || t.OnParentFailure != 0:
-		return nil, fault.Invalid("start cannot have dependencies: enqueue the task before you send to it")
 	}
-	return t, nil
+	if hasDependencies(out) {
+		return nil, fault.Invalid(
+			"start cannot have dependencies: enqueue the task before you send to it")
+	}
+	return out, nil
 }
 
+// child checks and converts the task that a write spawns.
 func (l Limits) child(in *pb.NewTask) (*task.NewTask, error) {
-	t := new(task.NewTask)
-	switch err := l.NewTask(t, in); {
-	case err != nil:
+	out := new(task.NewTask)
+	if err := l.NewTask(out, in); err != nil {
 		return nil, fault.Invalid("child.%v", err)
-	case len(t.DependsOn)+len(t.Edges) > 0 || t.OnParentFailure != 0:
-		return nil, fault.Invalid("a child cannot have dependencies: wait for the other tasks before spawning it")
-	case t.UniqueMode == task.UniqueReturn || t.UniqueMode == task.UniqueDebounce:
-		return nil, fault.Invalid("child.unique_mode must be reject or replace: an existing task cannot become a child")
 	}
-	return t, nil
+
+	switch {
+	case hasDependencies(out):
+		return nil, fault.Invalid(
+			"a child cannot have dependencies: wait for the other tasks before spawning it")
+	case out.UniqueMode == task.UniqueReturn || out.UniqueMode == task.UniqueDebounce:
+		return nil, fault.Invalid(
+			"child.unique_mode must be reject or replace: an existing task cannot become a child")
+	}
+	return out, nil
+}
+
+// hasDependencies reports whether a task has parents, or a policy for their failure.
+func hasDependencies(t *task.NewTask) bool {
+	return len(t.DependsOn)+len(t.Edges) > 0 || t.OnParentFailure != 0
 }
 
 // WriteSize approximates the size of a write in a log entry.
-func WriteSize(w *task.JournalWrite) int {
-	n := 48 + len(w.Name) + len(w.Value) + 5*(len(w.Forget)+len(w.Cancel))
-	n += len(w.Detail) + len(w.Mailbox) + len(w.ForgetPrefix) + 5*(len(w.Confirm)+len(w.Candidates))
-	if w.Child != nil {
-		n += SizeOf(w.Child)
+func WriteSize(write *task.JournalWrite) int {
+	entryNumbers := len(write.Forget) + len(write.Cancel) + len(write.Confirm) + len(write.Candidates)
+	size := 48 + 5*entryNumbers
+	size += len(write.Name) + len(write.Value) + len(write.Detail)
+	size += len(write.Mailbox) + len(write.ForgetPrefix)
+	if write.Child != nil {
+		size += SizeOf(write.Child)
 	}
-	return n
+	return size
 }
 
 // Suspension checks and converts the outcome of an attempt that waits for journal entries.
 func Suspension(out *task.Outcome, in *pb.Suspension) error {
 	if in.GetFirst() && len(in.GetEntries()) == 0 {
-		return fault.Invalid("entries is required with first: one of them may have finished since it was read")
+		return fault.Invalid(
+			"entries is required with first: one of them may have finished since it was read")
 	}
 	out.Kind = task.OutcomeSuspend
 	out.Await = in.GetEntries()
@@ -321,61 +425,76 @@ func MissedSteps(names []string, level func() uint32) []string {
 }
 
 // CompleteStep checks and converts the result that an operator supplies for a step.
-func CompleteStep(req *pb.CompleteStepRequest) (c *task.CompleteStep, err error) {
-	c = &task.CompleteStep{Name: req.GetName()}
-	if c.ID, err = TaskID("task_id", req.GetTaskId()); err != nil {
+func CompleteStep(req *pb.CompleteStepRequest) (cmd *task.CompleteStep, err error) {
+	cmd = &task.CompleteStep{Name: req.GetName()}
+	if cmd.ID, err = TaskID("task_id", req.GetTaskId()); err != nil {
 		return nil, err
 	}
-	if err := CheckEntryName(c.Name); err != nil {
+	if err := CheckEntryName(cmd.Name); err != nil {
 		return nil, err
 	}
-	c.Result, err = bytesOrJSON("result", req.GetResult(), req.GetResultJson(), task.MaxEntryValue)
-	return c, err
+	cmd.Result, err = bytesOrJSON("result", req.GetResult(), req.GetResultJson(), task.MaxEntryValue)
+	return cmd, err
 }
 
 // SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It
 // ignores a malformed lease, like any other that is not held, so the error is always nil.
 func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) error {
-	for i, t := range in {
-		by := t.GetAddedBy()
-		if by == nil || tasks[i].Batch == 0 || level() < task.LevelSteps {
+	for i, requested := range in {
+		lease := requested.GetAddedBy()
+		if lease == nil || tasks[i].Batch == 0 || level() < task.LevelSteps {
 			continue
 		}
-		if id, err := task.ParseID(by.GetTaskId()); err == nil {
-			tasks[i].AddedBy = task.LeaseRef{ID: id, Token: by.GetToken()}
+		if id, err := task.ParseID(lease.GetTaskId()); err == nil {
+			tasks[i].AddedBy = task.LeaseRef{ID: id, Token: lease.GetToken()}
 		}
 	}
 	return nil
 }
 
 // Signal validates and converts a signal or message.
-func (l Limits) Signal(req *pb.SignalTaskRequest) (c *task.Signal, err error) {
-	c = &task.Signal{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey(), Name: req.GetName(), MessageID: req.GetMessageId()}
-	if err := CheckEntryName(c.Name); err != nil {
+func (l Limits) Signal(req *pb.SignalTaskRequest) (cmd *task.Signal, err error) {
+	cmd = &task.Signal{
+		Queue:     req.GetQueue(),
+		UniqueKey: req.GetUniqueKey(),
+		Name:      req.GetName(),
+		MessageID: req.GetMessageId(),
+	}
+
+	if err := CheckEntryName(cmd.Name); err != nil {
 		return nil, err
 	}
-	if err := CheckLength("", "message_id", c.MessageID, task.MaxEntryName); err != nil {
+	if err := CheckLength("", "message_id", cmd.MessageID, task.MaxEntryName); err != nil {
 		return nil, err
 	}
-	if c.Payload, err = l.Payload(req.GetPayload(), req.GetPayloadJson()); err != nil {
+	if cmd.Payload, err = l.Payload(req.GetPayload(), req.GetPayloadJson()); err != nil {
 		return nil, err
 	}
-	switch byKey := c.Queue != "" || c.UniqueKey != ""; {
-	case byKey == (req.GetTaskId() != ""), byKey && (c.Queue == "" || c.UniqueKey == ""):
+
+	byID := req.GetTaskId() != ""
+	byKey := cmd.Queue != "" || cmd.UniqueKey != ""
+	incompleteKey := byKey && (cmd.Queue == "" || cmd.UniqueKey == "")
+	if byID == byKey || incompleteKey {
 		return nil, fault.Invalid("either task_id, or queue and unique_key, are required")
-	case byKey:
-		if err := CheckQueue("", "queue", c.Queue); err != nil {
+	}
+
+	if byKey {
+		if err := CheckQueue("", "queue", cmd.Queue); err != nil {
 			return nil, err
 		}
-		if err = CheckLength("", "unique_key", c.UniqueKey, MaxUniqueKey); err == nil && req.GetStart() != nil {
-			c.Start, err = l.Start(req)
+		err = CheckLength("", "unique_key", cmd.UniqueKey, MaxUniqueKey)
+		if err == nil && req.GetStart() != nil {
+			cmd.Start, err = l.Start(req)
 		}
-		return c, err
-	case req.GetStart() != nil:
+		return cmd, err
+	}
+
+	if req.GetStart() != nil {
 		return nil, fault.Invalid("start requires queue and unique_key instead of task_id")
 	}
-	if c.ID, err = TaskID("task_id", req.GetTaskId()); err == nil && c.ID == 0 {
+	cmd.ID, err = TaskID("task_id", req.GetTaskId())
+	if err == nil && cmd.ID == 0 {
 		err = fault.Invalid("task_id is not a valid task ID: IDs start at 1")
 	}
-	return c, err
+	return cmd, err
 }

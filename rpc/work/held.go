@@ -13,6 +13,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file reconciles the leases that a worker lists with those that the state machine has for its
+// session. The two can differ in either direction:
+//
+//   - A missing lease is one that only the state machine has. It may still be on its way to the
+//     worker, so it is ended only after UnlistedFor.
+//   - A foreign lease is one that only the worker lists. It is revoked.
+//
+// The package comment says when a worker sends its list.
+
 // UnlistedFor is how long a lease must be missing from a worker's lists before it is considered
 // undelivered.
 const UnlistedFor = 5 * time.Second
@@ -24,17 +33,21 @@ type lease struct {
 	started bool
 }
 
+// heldLeases validates and converts a worker's list of leases.
 func heldLeases(list []*pb.HeldLease) ([]lease, error) {
 	if len(list) > message.MaxHeld {
-		return nil, fault.OverLimit("held", len(list), "leases", message.MaxHeld, "list only the leases of this session")
+		return nil, fault.OverLimit("held", len(list), "leases", message.MaxHeld,
+			"list only the leases of this session")
 	}
+
 	out := make([]lease, len(list))
-	for i, h := range list {
-		id, err := task.ParseID(h.GetTaskId())
+	for i, held := range list {
+		id, err := task.ParseID(held.GetTaskId())
 		if err != nil {
-			return nil, fault.Invalid("held[%d].task_id %q is %v", i, message.Clip(h.GetTaskId()), err)
+			return nil, fault.Invalid("held[%d].task_id %q is %v",
+				i, message.Clip(held.GetTaskId()), err)
 		}
-		out[i] = lease{id, h.GetToken(), h.GetStarted()}
+		out[i] = lease{id: id, token: held.GetToken(), started: held.GetStarted()}
 	}
 	return out, nil
 }
@@ -46,6 +59,7 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 	for _, h := range held {
 		listed[h.token] = h.id
 	}
+
 	for _, l := range ours {
 		if id, ok := listed[l.Token]; ok && id == l.ID {
 			delete(listed, l.Token)
@@ -53,6 +67,8 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 		}
 		missing = append(missing, l)
 	}
+
+	// Only the leases that matched none of ours remain in listed.
 	for _, h := range held {
 		if _, left := listed[h.token]; left {
 			foreign = append(foreign, h)
@@ -64,10 +80,12 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 // unlisted tracks the leases that are missing from a worker's lists, and which of them are being
 // released as a result.
 type unlisted struct {
-	mu       sync.Mutex // guards the fields below, because a worker may send several lists concurrently
-	checked  time.Time  // when the leases were last examined
-	since    map[uint64]time.Time
-	released map[uint64]struct{} // kept until the release has been applied
+	// mu guards the fields below, because a worker may send several lists concurrently.
+	mu sync.Mutex
+
+	checked  time.Time            // when the leases were last examined
+	since    map[uint64]time.Time // by token, when each lease was first found missing
+	released map[uint64]struct{}  // kept until the release has been applied
 }
 
 // overdue returns the listed leases that are already being released. The worker received them too
@@ -75,18 +93,22 @@ type unlisted struct {
 func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if len(u.released) == 0 {
 		return nil
 	}
-	still := map[uint64]struct{}{}
+
+	// Forget the releases that have been applied.
+	releasing := map[uint64]struct{}{}
 	for _, l := range ours {
 		if _, ok := u.released[l.Token]; ok {
-			still[l.Token] = struct{}{}
+			releasing[l.Token] = struct{}{}
 		}
 	}
-	u.released = still
+	u.released = releasing
+
 	for _, h := range held {
-		if _, ok := still[h.token]; ok {
+		if _, ok := releasing[h.token]; ok {
 			late = append(late, h)
 		}
 	}
@@ -99,26 +121,33 @@ func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) []task.LeaseRe
 	return u.expireAfter(missing, now, UnlistedFor)
 }
 
-func (u *unlisted) expireAfter(missing []task.LeaseRef, now time.Time, limit time.Duration) (lost []task.LeaseRef) {
+// expireAfter is like expire, with limit in place of UnlistedFor.
+func (u *unlisted) expireAfter(
+	missing []task.LeaseRef,
+	now time.Time,
+	limit time.Duration,
+) (lost []task.LeaseRef) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	u.checked = now
 	since := make(map[uint64]time.Time, len(missing))
-	for _, l := range missing {
-		first, known := u.since[l.Token]
+	for _, ref := range missing {
+		first, known := u.since[ref.Token]
 		if !known || first.After(now) { // a configured clock may be set back
 			first = now
 		}
 		if now.Sub(first) >= limit {
-			lost = append(lost, l)
+			lost = append(lost, ref)
 			if u.released == nil {
 				u.released = map[uint64]struct{}{}
 			}
-			u.released[l.Token] = struct{}{}
+			u.released[ref.Token] = struct{}{}
 			continue
 		}
-		since[l.Token] = first
+		since[ref.Token] = first
 	}
+
 	u.since = since
 	return lost
 }
@@ -145,6 +174,7 @@ func (s *Service) markStarted(session uint64, held, foreign []lease) {
 	for _, f := range foreign {
 		ignored[f.token] = true
 	}
+
 	var tokens []uint64
 	for _, h := range held {
 		if h.started && !ignored[h.token] {
@@ -158,7 +188,11 @@ func (s *Service) markStarted(session uint64, held, foreign []lease) {
 
 // reconcile compares a worker's list of leases with the state machine's. It releases leases that
 // have been missing for UnlistedFor, and returns the listed leases that the worker does not hold.
-func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign []lease, err error) {
+func (s *Service) reconcile(
+	session uint64,
+	held []lease,
+	unlisted *unlisted,
+) (foreign []lease, err error) {
 	var ours []task.LeaseRef
 	known := false
 	s.node.Machine(func(m *task.Machine) {
@@ -168,10 +202,11 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 	if !known {
 		return nil, task.UnknownSession
 	}
+
 	missing, foreign := compare(ours, held)
 	s.markStarted(session, held, foreign)
-	foreign = append(foreign, u.overdue(ours, held)...)
-	s.lose(session, u.expire(missing, s.now()))
+	foreign = append(foreign, unlisted.overdue(ours, held)...)
+	s.lose(session, unlisted.expire(missing, s.now()))
 	return foreign, nil
 }
 
@@ -191,42 +226,47 @@ func (s *Service) lose(session uint64, leases []task.LeaseRef) {
 }
 
 // beat handles a heartbeat and queues its acknowledgement.
-func (w *workStream) beat(ctx context.Context, b *pb.Beat) error {
-	s := w.svc
-	if err := s.node.Sessions().Renew(w.session); err != nil {
-		return s.renewalError(err)
+func (w *workStream) beat(ctx context.Context, beat *pb.Beat) error {
+	service := w.svc
+	if err := service.node.Sessions().Renew(w.session); err != nil {
+		return service.renewalError(err)
 	}
-	if err := s.node.Sessions().SetRenewer(ctx, w.session); err != nil {
+	if err := service.node.Sessions().SetRenewer(ctx, w.session); err != nil {
 		return err
 	}
-	if b.GetHasRunningSteps() {
-		steps, err := parseSteps(b.GetRunningSteps(), s.now())
+
+	if beat.GetHasRunningSteps() {
+		steps, err := parseSteps(beat.GetRunningSteps(), service.now())
 		if err != nil {
 			return err
 		}
-		s.recordSteps(w.session, steps)
+		service.recordSteps(w.session, steps)
 	}
-	ack := &pb.BeatAck{Sequence: b.GetSequence()}
-	if b.GetHasList() {
-		held, err := heldLeases(b.GetHeld())
+
+	ack := &pb.BeatAck{Sequence: beat.GetSequence()}
+	if beat.GetHasList() {
+		held, err := heldLeases(beat.GetHeld())
 		if err != nil {
 			return err
 		}
-		foreign, err := s.reconcile(w.session, held, &w.unlisted)
+		foreign, err := service.reconcile(w.session, held, &w.unlisted)
 		if err != nil {
 			return err
 		}
-		w.sendRevocations(s.revocations(ctx, w.session, foreign))
+		w.sendRevocations(service.revocations(ctx, w.session, foreign))
 	} else {
-		s.node.Machine(func(m *task.Machine) {
+		service.node.Machine(func(m *task.Machine) {
 			_, digest, ok := m.SessionHeld(w.session)
-			ack.WantList = ok && digest != b.GetDigest()
+			ack.WantList = ok && digest != beat.GetDigest()
 		})
 	}
-	if err := s.node.Sessions().SaveStarts(ctx, w.session); err != nil { // the acknowledgement confirms the starts
+
+	// The acknowledgement confirms the starts, so they must be saved first.
+	if err := service.node.Sessions().SaveStarts(ctx, w.session); err != nil {
 		return err
 	}
-	s.dispatch.recount(w.requester)
+
+	service.dispatch.recount(w.requester)
 	w.resendStopRequests()
 	w.out.put(func(b *batch) { b.beat = ack })
 	return nil
@@ -243,14 +283,17 @@ func (s *Service) renewalError(err error) error {
 // stopping returns the session's leases whose attempts have been asked to stop, and those that are
 // being cancelled gracefully.
 func (s *Service) stopping(session uint64) (stopping, cancelling []task.LeaseRef) {
-	s.node.Machine(func(m *task.Machine) { stopping, cancelling = m.Stopping(session), m.Cancelling(session) })
+	s.node.Machine(func(m *task.Machine) {
+		stopping = m.Stopping(session)
+		cancelling = m.Cancelling(session)
+	})
 	return stopping, cancelling
 }
 
-func cancelNotice(l task.LeaseRef) *pb.HeldLease {
-	return &pb.HeldLease{TaskId: l.ID.String(), Token: l.Token}
+func cancelNotice(ref task.LeaseRef) *pb.HeldLease {
+	return &pb.HeldLease{TaskId: ref.ID.String(), Token: ref.Token}
 }
 
-func stopRequest(l task.LeaseRef) *pb.StopRequest {
-	return &pb.StopRequest{TaskId: l.ID.String(), Token: l.Token}
+func stopRequest(ref task.LeaseRef) *pb.StopRequest {
+	return &pb.StopRequest{TaskId: ref.ID.String(), Token: ref.Token}
 }

@@ -14,13 +14,24 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file validates and converts the outcomes that end a worker's attempts. They arrive in lists
+// (convertOutcomes), or one at a time in Complete, Fail, Snooze, Release and Suspend.
+//
+// A worker may send an outcome again if it got no acknowledgement. The state machine rejects the
+// duplicate, because the lease has ended. recorded then compares it with the task, so that the
+// worker is told that the outcome was accepted.
+
 // convertOutcomes converts the outcomes of a session, and calls refuse for each invalid one.
-func (s *Service) convertOutcomes(session uint64, list []*pb.Outcome, refuse func(token uint64, err error)) []task.Outcome {
+func (s *Service) convertOutcomes(
+	session uint64,
+	list []*pb.Outcome,
+	refuse func(token uint64, err error),
+) []task.Outcome {
 	outcomes := make([]task.Outcome, 0, len(list))
-	for _, o := range list {
-		converted, err := s.convertOutcome(o)
+	for _, in := range list {
+		converted, err := s.convertOutcome(in)
 		if err != nil {
-			refuse(o.GetToken(), err)
+			refuse(in.GetToken(), err)
 			continue
 		}
 		converted.Session = session
@@ -30,42 +41,45 @@ func (s *Service) convertOutcomes(session uint64, list []*pb.Outcome, refuse fun
 }
 
 // convertOutcome checks and converts an outcome. It shares the message's result.
-func (s *Service) convertOutcome(o *pb.Outcome) (out task.Outcome, err error) {
-	if out.ID, err = message.TaskID("outcomes.task_id", o.GetTaskId()); err != nil {
+func (s *Service) convertOutcome(in *pb.Outcome) (out task.Outcome, err error) {
+	if out.ID, err = message.TaskID("outcomes.task_id", in.GetTaskId()); err != nil {
 		return out, err
 	}
-	out.Token = o.GetToken()
+	out.Token = in.GetToken()
 	if out.Token == 0 {
 		return out, fault.Invalid("outcomes.token is required: the lease's token")
 	}
-	out.UsedSteps = o.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
-	switch r := o.GetResult().(type) {
+	out.UsedSteps = in.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
+
+	switch result := in.GetResult().(type) {
 	case *pb.Outcome_Completed, *pb.Outcome_CompletedJson:
-		out.Kind, out.MissedSteps = task.OutcomeComplete, message.MissedSteps(o.GetMissedSteps(), s.featureLevel)
-		out.Data, err = s.result(o.GetCompleted(), o.GetCompletedJson())
+		out.Kind = task.OutcomeComplete
+		out.MissedSteps = message.MissedSteps(in.GetMissedSteps(), s.featureLevel)
+		out.Data, err = s.result(in.GetCompleted(), in.GetCompletedJson())
 		return out, err
 	case *pb.Outcome_Crashed:
-		err = failed(&out, &pb.Failure{Message: r.Crashed})
+		err = failed(&out, &pb.Failure{Message: result.Crashed})
 		if s.featureLevel() >= task.LevelCrashOutcome {
 			out.Kind = task.OutcomeCrash
 		}
 		return out, err
 	case *pb.Outcome_Failed:
-		return out, failed(&out, r.Failed)
+		return out, failed(&out, result.Failed)
 	case *pb.Outcome_SnoozedSeconds:
 		out.Kind = task.OutcomeSnooze
-		out.Data = s.unreached(o.GetUnreached())
-		out.Hold = s.keyHold(o.GetHoldKey())
-		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", r.SnoozedSeconds)
+		out.Data = s.unreached(in.GetUnreached())
+		out.Hold = s.keyHold(in.GetHoldKey())
+		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", result.SnoozedSeconds)
 		return out, err
 	case *pb.Outcome_Suspended:
-		out.MissedSteps = message.MissedSteps(o.GetMissedSteps(), s.featureLevel)
-		return out, s.suspension(&out, r.Suspended)
+		out.MissedSteps = message.MissedSteps(in.GetMissedSteps(), s.featureLevel)
+		return out, s.suspension(&out, result.Suspended)
 	case *pb.Outcome_Released:
-		out.Kind = s.releaseKind(o.GetUnstarted())
+		out.Kind = s.releaseKind(in.GetUnstarted())
 		return out, nil
 	}
-	return out, fault.Invalid("outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
+	return out, fault.Invalid(
+		"outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
 }
 
 // result checks a task's result. Like suspension, it refuses what the proposer would, because that
@@ -73,121 +87,156 @@ func (s *Service) convertOutcome(o *pb.Outcome) (out task.Outcome, err error) {
 func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
 	data, err := s.limits.Result(data, value)
 	if len(data) > message.MaxTaskBytes && s.featureLevel() < raftfsm.LevelLargeEntries {
-		return nil, fault.OverLimit("result", len(data), "bytes", message.MaxTaskBytes, "finish upgrading all members to allow 1 MiB")
+		return nil, fault.OverLimit("result", len(data), "bytes", message.MaxTaskBytes,
+			"finish upgrading all members to allow 1 MiB")
 	}
 	return data, err
 }
 
+// suspension checks and converts the outcome of an attempt that waits for journal entries.
 func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
 	if s.featureLevel() < task.LevelSteps {
-		return fault.Invalid("suspended requires feature level %d: finish upgrading all members", task.LevelSteps)
+		return fault.Invalid("suspended requires feature level %d: finish upgrading all members",
+			task.LevelSteps)
 	}
-	out.Shielded = in.GetShielded() && s.featureLevel() >= task.LevelStepRules // below that level, nothing interrupts a wait
+	// Below LevelStepRules, nothing interrupts a wait.
+	out.Shielded = in.GetShielded() && s.featureLevel() >= task.LevelStepRules
 	return message.Suspension(out, in)
 }
 
-func failed(out *task.Outcome, f *pb.Failure) (err error) {
+// failed converts the outcome of an attempt that failed.
+func failed(out *task.Outcome, failure *pb.Failure) (err error) {
 	out.Kind = task.OutcomeFail
-	if f.GetPermanent() {
+	if failure.GetPermanent() {
 		out.Kind = task.OutcomeFailPermanent
 	}
-	out.Data = []byte(message.CutText(f.GetMessage(), message.MaxErrorText))
-	out.Delay, err = message.Microseconds("", "failure.retry_after_seconds", f.GetRetryAfterSeconds())
+	out.Data = []byte(message.CutText(failure.GetMessage(), message.MaxErrorText))
+	retryAfter := failure.GetRetryAfterSeconds()
+	out.Delay, err = message.Microseconds("", "failure.retry_after_seconds", retryAfter)
 	return err
 }
 
 // resolveOutcomes looks up the tasks of the outcomes that the state machine rejected. It
 // acknowledges duplicates of a recorded outcome, and refuses the rest.
-func (w *workStream) resolveOutcomes(b *batch) {
-	for i := range b.unresolved {
-		o := &b.unresolved[i]
-		if _, err := w.svc.recorded(permit.With(context.Background(), w.permit), o); err != nil {
-			b.refused = append(b.refused, &pb.Refusal{Token: o.Token, Status: fault.Part(err)})
+func (w *workStream) resolveOutcomes(batch *batch) {
+	for i := range batch.unresolved {
+		outcome := &batch.unresolved[i]
+
+		ctx := permit.With(context.Background(), w.permit)
+		if _, err := w.svc.recorded(ctx, outcome); err != nil {
+			refusal := &pb.Refusal{Token: outcome.Token, Status: fault.Part(err)}
+			batch.refused = append(batch.refused, refusal)
 			continue
 		}
-		b.acked = append(b.acked, o.Token)
+		batch.acked = append(batch.acked, outcome.Token)
 	}
-	clear(b.unresolved)
-	b.unresolved = b.unresolved[:0]
+	clear(batch.unresolved)
+	batch.unresolved = batch.unresolved[:0]
 }
 
-// recorded returns the task's state if o duplicates its recorded outcome, and otherwise the reason
-// for rejecting o. A stale read is sufficient, because this member has applied the command that
-// found the lease missing.
-func (s *Service) recorded(ctx context.Context, o *task.Outcome) (state task.State, err error) {
-	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
-		t, ok, err := v.Task(o.ID)
+// recorded returns the task's state if the outcome duplicates its recorded one, and otherwise the
+// reason for rejecting the outcome. A stale read is sufficient, because this member has applied the
+// command that found the lease missing.
+func (s *Service) recorded(
+	ctx context.Context,
+	outcome *task.Outcome,
+) (state task.State, err error) {
+	err = s.node.Read(ctx, true /* stale */, func(v *raftfsm.View) error {
+		stored, ok, err := v.Task(outcome.ID)
 		switch {
 		case err != nil:
 			return err
-		case !ok || !permit.From(ctx).CoversLease(&t):
-			return &fault.Task{ID: o.ID, Code: task.NotLive}
-		case !repeats(&t, o):
-			return &fault.Task{ID: o.ID, Code: task.StaleToken, State: t.State}
+		case !ok || !permit.From(ctx).CoversLease(&stored):
+			return &fault.Task{ID: outcome.ID, Code: task.NotLive}
+		case !repeats(&stored, outcome):
+			return &fault.Task{ID: outcome.ID, Code: task.StaleToken, State: stored.State}
 		}
-		state = t.State
+		state = stored.State
 		return nil
 	})
 	return state, err
 }
 
-// repeats reports whether o is the outcome that ended the task's last lease.
-func repeats(t *task.Task, o *task.Outcome) bool {
-	if o.Kind == task.OutcomeUnstarted && t.Token < o.Token { // an undone lease leaves the task with its previous token
-		return t.State != task.Running
+// repeats reports whether the outcome is the one that ended the task's last lease.
+func repeats(stored *task.Task, outcome *task.Outcome) bool {
+	// An undone lease leaves the task with its previous token.
+	if outcome.Kind == task.OutcomeUnstarted && stored.Token < outcome.Token {
+		return stored.State != task.Running
 	}
-	if t.Token != o.Token {
+	if stored.Token != outcome.Token {
 		return false
 	}
-	switch o.Kind {
+
+	waiting := stored.State == task.Scheduled || stored.State == task.Pending
+	switch outcome.Kind {
 	case task.OutcomeComplete:
-		return t.State == task.Completed || t.State == task.Cancelled && t.Cancellation.Delivered != 0 && t.Reason == t.Cancellation.Reason
+		if stored.State == task.Cancelled {
+			cancellation := &stored.Cancellation
+			return cancellation.Delivered != 0 && stored.Reason == cancellation.Reason
+		}
+		return stored.State == task.Completed
+
 	case task.OutcomeFail, task.OutcomeFailPermanent:
-		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 || t.Errors[len(t.Errors)-1].Step != "" {
+		if stored.State == task.Running || stored.State.Finished() || len(stored.Errors) == 0 {
 			return false
 		}
 		// A released lease does not use up its attempt number, so the last error may belong to the
 		// previous lease. Compare the times too.
-		last := t.Errors[len(t.Errors)-1]
-		return last.Attempt == t.Attempt && last.At >= t.StartedAt && (last.Cause == task.CauseFailed || last.Cause == task.CausePermanent)
+		last := stored.Errors[len(stored.Errors)-1]
+		ofThisLease := last.Attempt == stored.Attempt && last.At >= stored.StartedAt
+		isFailure := last.Cause == task.CauseFailed || last.Cause == task.CausePermanent
+		return ofThisLease && isFailure && last.Step == ""
+
 	case task.OutcomeCrash:
-		if t.State == task.Running || len(t.Errors) == 0 {
+		if stored.State == task.Running || len(stored.Errors) == 0 {
 			return false
 		}
-		lost := t.Errors[len(t.Errors)-1]
-		return lost.Cause == task.CauseWorkerLost && lost.Attempt == t.Attempt && lost.At >= t.StartedAt
+		last := stored.Errors[len(stored.Errors)-1]
+		ofThisLease := last.Attempt == stored.Attempt && last.At >= stored.StartedAt
+		return ofThisLease && last.Cause == task.CauseWorkerLost
+
 	case task.OutcomeSuspend:
-		return t.State == task.Scheduled || t.State == task.Pending || t.State == task.Blocked || t.GaveUp()
-	default: // a snooze or release, which is satisfied by any end of the lease that left the task waiting
-		return t.State == task.Scheduled || t.State == task.Pending || t.GaveUp()
+		return waiting || stored.State == task.Blocked || stored.GaveUp()
+
+	default:
+		// A snooze or release is satisfied by any end of the lease that left the task waiting.
+		return waiting || stored.GaveUp()
 	}
 }
 
 // Complete records that an attempt succeeded.
-func (s *Service) Complete(ctx context.Context, req *pb.CompleteRequest) (*pb.CompleteResponse, error) {
-	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+func (s *Service) Complete(
+	ctx context.Context,
+	req *pb.CompleteRequest,
+) (*pb.CompleteResponse, error) {
+	outcome, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind, o.MissedSteps = task.OutcomeComplete, message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
-	if o.Data, err = s.result(req.GetResult(), req.GetResultJson()); err != nil {
+
+	outcome.Kind = task.OutcomeComplete
+	outcome.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
+	if outcome.Data, err = s.result(req.GetResult(), req.GetResultJson()); err != nil {
 		return nil, err
 	}
-	_, err = s.finish(ctx, o)
+
+	_, err = s.finish(ctx, outcome)
 	return &pb.CompleteResponse{}, err
 }
 
 // Fail records that an attempt failed.
 func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailResponse, error) {
-	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+	outcome, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	if err := failed(&o, req.GetFailure()); err != nil {
+
+	if err := failed(&outcome, req.GetFailure()); err != nil {
 		return nil, err
 	}
-	o.UsedSteps = req.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
-	state, err := s.finish(ctx, o)
+	outcome.UsedSteps = req.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
+
+	state, err := s.finish(ctx, outcome)
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
@@ -210,18 +259,24 @@ func (s *Service) keyHold(in *pb.KeyHold) *task.KeyHold {
 }
 
 // Snooze postpones a task without counting the attempt.
-func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.SnoozeResponse, error) {
-	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+func (s *Service) Snooze(
+	ctx context.Context,
+	req *pb.SnoozeRequest,
+) (*pb.SnoozeResponse, error) {
+	outcome, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind = task.OutcomeSnooze
-	o.Data = s.unreached(req.GetUnreached())
-	o.Hold = s.keyHold(req.GetHoldKey())
-	if o.Delay, err = message.Microseconds("", "delay_seconds", req.GetDelaySeconds()); err != nil {
+
+	outcome.Kind = task.OutcomeSnooze
+	outcome.Data = s.unreached(req.GetUnreached())
+	outcome.Hold = s.keyHold(req.GetHoldKey())
+	outcome.Delay, err = message.Microseconds("", "delay_seconds", req.GetDelaySeconds())
+	if err != nil {
 		return nil, err
 	}
-	_, err = s.finish(ctx, o)
+
+	_, err = s.finish(ctx, outcome)
 	return &pb.SnoozeResponse{}, err
 }
 
@@ -235,63 +290,80 @@ func (s *Service) releaseKind(unstarted bool) task.OutcomeKind {
 }
 
 // Release returns a task to its queue without counting the attempt.
-func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
-	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+func (s *Service) Release(
+	ctx context.Context,
+	req *pb.ReleaseRequest,
+) (*pb.ReleaseResponse, error) {
+	outcome, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind = s.releaseKind(req.GetUnstarted())
-	_, err = s.finish(ctx, o)
+	outcome.Kind = s.releaseKind(req.GetUnstarted())
+	_, err = s.finish(ctx, outcome)
 	return &pb.ReleaseResponse{}, err
 }
 
 // Suspend ends an attempt until journal entries are ready. It serves the method of StepService.
-func (s *Service) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.SuspendResponse, error) {
-	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+func (s *Service) Suspend(
+	ctx context.Context,
+	req *pb.SuspendRequest,
+) (*pb.SuspendResponse, error) {
+	outcome, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	if err := s.suspension(&o, req.GetSuspension()); err != nil {
+
+	if err := s.suspension(&outcome, req.GetSuspension()); err != nil {
 		return nil, err
 	}
-	o.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
-	state, err := s.finish(ctx, o)
+	outcome.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
+
+	state, err := s.finish(ctx, outcome)
 	return &pb.SuspendResponse{State: message.States[state]}, err
 }
 
-func unaryOutcome(id string, token uint64) (o task.Outcome, err error) {
-	if o.ID, err = message.TaskID("task_id", id); err != nil {
-		return o, err
+// unaryOutcome checks the lease that a unary request names, and returns an outcome for it without a
+// kind.
+func unaryOutcome(id string, token uint64) (outcome task.Outcome, err error) {
+	if outcome.ID, err = message.TaskID("task_id", id); err != nil {
+		return outcome, err
 	}
-	o.Token = token
+	outcome.Token = token
 	if token == 0 {
-		return o, fault.Invalid("token is required: the lease's token")
+		return outcome, fault.Invalid("token is required: the lease's token")
 	}
-	return o, nil
+	return outcome, nil
 }
 
 // finish records one outcome and returns the task's state after it.
-func (s *Service) finish(ctx context.Context, o task.Outcome) (task.State, error) {
-	holder := s.HolderOf(task.LeaseRef{ID: o.ID, Token: o.Token})
-	res, err := node.Propose(ctx, s.node, &task.Finish{Outcomes: []task.Outcome{o}}, true)
+func (s *Service) finish(ctx context.Context, outcome task.Outcome) (task.State, error) {
+	// Look up the holder first, because the outcome ends the lease.
+	holder := s.HolderOf(task.LeaseRef{ID: outcome.ID, Token: outcome.Token})
+	cmd := &task.Finish{Outcomes: []task.Outcome{outcome}}
+	result, err := node.Propose(ctx, s.node, cmd, true /* urgent */)
 	if err != nil {
 		return task.None, err
 	}
+
 	if holder != 0 {
-		s.dispatch.reportedEarlier(holder, o.Kind)
+		s.dispatch.reportedEarlier(holder, outcome.Kind)
 	}
 	s.RenewAs(ctx, holder)
-	return s.stateAfter(ctx, &o, &res.Items[0])
+	return s.stateAfter(ctx, &outcome, &result.Items[0])
 }
 
 // stateAfter returns the state that an outcome left its task in, or why the outcome is refused.
-func (s *Service) stateAfter(ctx context.Context, o *task.Outcome, item *task.Item) (task.State, error) {
+func (s *Service) stateAfter(
+	ctx context.Context,
+	outcome *task.Outcome,
+	item *task.Item,
+) (task.State, error) {
 	switch item.Code {
 	case task.OK:
 		return item.State, nil
 	case task.NotLive, task.StaleToken:
-		return s.recorded(ctx, o)
+		return s.recorded(ctx, outcome)
 	default:
-		return task.None, &fault.Task{ID: o.ID, Code: item.Code, State: item.State}
+		return task.None, &fault.Task{ID: outcome.ID, Code: item.Code, State: item.State}
 	}
 }
