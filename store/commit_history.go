@@ -11,6 +11,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the part of a commit that writes the history of finished tasks. It adds chunks of
+// tasks and their index by ID, writes a tombstone for each deleted task, and trims.
+//
+// A queue's watermark is the sequence number below which its history is past its retention. Readers
+// ignore everything below the watermark, so a trim can delete that data over several commits.
+
 // stageHistory stages the chunks of finished tasks, and collects their locations for the index.
 func (w *writer) stageHistory(runs []task.HistoryChunk) error {
 	for i := range runs {
@@ -27,68 +33,90 @@ func (w *writer) stageHistory(runs []task.HistoryChunk) error {
 
 // stageChunk stages the chunk that starts at run.Tasks[from], and leaves its tasks in w.tasks.
 func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
-	first, size := run.Tasks[0].Sequence, 0
+	first := run.Tasks[0].Sequence
+	size := 0
 	w.tasks = w.tasks[:0]
+
 	for i := from; i < len(run.Tasks) && i-from < chunkTasks; i++ {
 		w.reportProgress(i)
-		f := &run.Tasks[i]
-		if f.Sequence != first+uint64(i) {
-			return fmt.Errorf("sequence %d follows %d", f.Sequence, first+uint64(i)-1)
+		finished := &run.Tasks[i]
+		if finished.Sequence != first+uint64(i) {
+			return fmt.Errorf("sequence %d follows %d", finished.Sequence, first+uint64(i)-1)
 		}
-		t, err := w.chunkTask(f)
+		converted, err := w.chunkTask(finished)
 		if err != nil {
-			return fmt.Errorf("task %s: %w", f.ID, err)
+			return fmt.Errorf("task %s: %w", finished.ID, err)
 		}
-		size += t.size()
+
+		// A chunk has at least one task, whatever its size.
+		size += converted.size()
 		if i > from && size > chunkBytes {
 			break
 		}
-		w.tasks = append(w.tasks, t)
-		w.locations = append(w.locations, location{id: f.ID, queue: run.Queue, run: first, distance: uint32(i)})
+		w.tasks = append(w.tasks, converted)
+		w.locations = append(w.locations, location{
+			id:       finished.ID,
+			queue:    run.Queue,
+			run:      first,
+			distance: uint32(i),
+		})
 	}
+
 	w.historyAdded++
 	key := historyKey(run.Queue, first+uint64(from))
 	return w.stage(w.history, key[:], encodeChunk(&w.arena, key[:], first, w.tasks))
 }
 
-func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
-	t := chunkTask{id: f.ID, record: f.Record, payload: f.Payload}
-	if f.LacksValues() {
+// chunkTask converts a finished task to the form in which a chunk stores it. It reads the journal
+// values and the payload that are only on disk.
+func (w *writer) chunkTask(finished *task.Finished) (chunkTask, error) {
+	converted := chunkTask{id: finished.ID, record: finished.Record, payload: finished.Payload}
+	if finished.LacksValues() {
 		values, err := w.table(bucketOf(task.KindJournalValue))
 		if err != nil {
-			return t, err
+			return converted, err
 		}
-		t.record = f.StoredRecord(valueReader(values.get, func(err error) {
-			w.logger.Warn("omitting a damaged journal value from the history", "task", f.ID, "error", err)
-		}))
+		onDamage := func(err error) {
+			w.logger.Warn("omitting a damaged journal value from the history",
+				"task", finished.ID, "error", err)
+		}
+		converted.record = finished.StoredRecord(valueReader(values.get, onDamage))
 	}
-	key := taskKey(f.ID)
-	if !f.PayloadOnDisk {
-		t.payloadCRC = checksum(key[:], f.Payload)
-		return t, nil
+
+	key := taskKey(finished.ID)
+	if !finished.PayloadOnDisk {
+		converted.payloadCRC = checksum(key[:], finished.Payload)
+		return converted, nil
 	}
+
 	var err error
-	if f.PayloadFrom != 0 {
-		t.payload, t.payloadCRC, err = w.copiedPayload(f.ID, f.PayloadFrom)
+	if finished.PayloadFrom != 0 {
+		converted.payload, converted.payloadCRC, err = w.copiedPayload(finished.ID, finished.PayloadFrom)
 	} else {
-		t.payload, t.payloadCRC, err = w.storedPayload(f.ID, key[:])
+		converted.payload, converted.payloadCRC, err = w.storedPayload(finished.ID, key[:])
 	}
-	return t, err
+	return converted, err
 }
 
-func (w *writer) writeIndex(places []location) error {
-	sortLocations(places)
-	places = latestLocations(places)
-	for len(places) > 0 {
-		n := 1
-		for n < len(places) && sameIndexKey(places[0], places[n]) {
-			n++
+// writeIndex adds locations to the index of the history. Those with the same index key share one
+// value.
+func (w *writer) writeIndex(locations []location) error {
+	sortLocations(locations)
+	locations = latestLocations(locations)
+	for len(locations) > 0 {
+		count := 1
+		for count < len(locations) && sameIndexKey(locations[0], locations[count]) {
+			count++
 		}
-		key := indexKey(uint64(places[0].id>>groupBits), places[0].queue, places[0].run)
-		if err := w.historyID.put(key[:], w.historyID.get(key[:]), encodeIndex(&w.arena, key[:], places[:n])); err != nil {
+
+		first := locations[0]
+		key := indexKey(uint64(first.id>>groupBits), first.queue, first.run)
+		old := w.historyID.get(key[:])
+		value := encodeIndex(&w.arena, key[:], locations[:count])
+		if err := w.historyID.put(key[:], old, value); err != nil {
 			return fmt.Errorf("index of the history: %w", err)
 		}
-		places = places[n:]
+		locations = locations[count:]
 	}
 	return nil
 }
@@ -96,10 +124,13 @@ func (w *writer) writeIndex(places []location) error {
 // writeDeleted writes a tombstone for each deleted task of the history. Its data stays in its chunk
 // until a trim or a scrub.
 func (w *writer) writeDeleted(refs []task.FinishedRef) error {
-	for _, r := range refs {
-		key, id := historyKey(r.Queue, r.Sequence), taskKey(r.ID)
-		if err := w.historyDelete.put(key[:], w.historyDelete.get(key[:]), frame(&w.arena, key[:], id[:])); err != nil {
-			return fmt.Errorf("delete finished task %s: %w", r.ID, err)
+	for _, ref := range refs {
+		key := historyKey(ref.Queue, ref.Sequence)
+		id := taskKey(ref.ID)
+		old := w.historyDelete.get(key[:])
+		value := frame(&w.arena, key[:], id[:])
+		if err := w.historyDelete.put(key[:], old, value); err != nil {
+			return fmt.Errorf("delete finished task %s: %w", ref.ID, err)
 		}
 		w.historyAdded++
 	}
@@ -117,67 +148,72 @@ type trims map[uint32]uint64
 
 // with returns a copy of t that also includes more.
 func (t trims) with(more []task.HistoryTrim) trims {
-	sum := maps.Clone(t)
-	if sum == nil {
-		sum = trims{}
+	merged := maps.Clone(t)
+	if merged == nil {
+		merged = trims{}
 	}
-	for _, m := range more {
-		sum[m.Queue] = max(sum[m.Queue], m.Before)
+	for _, trim := range more {
+		merged[trim.Queue] = max(merged[trim.Queue], trim.Before)
 	}
-	return sum
+	return merged
 }
 
 // readTrims returns the watermarks of all queues. The file does not record which trims are
 // complete, so all are treated as pending.
 func readTrims(tx *bbolt.Tx) (trims, error) {
-	t := trims{}
-	err := tx.Bucket([]byte(bucketHistoryMark)).ForEach(func(k, v []byte) error {
-		mark, err := decodeMark(k, v)
+	marks := trims{}
+	err := tx.Bucket([]byte(bucketHistoryMark)).ForEach(func(key, value []byte) error {
+		mark, err := decodeMark(key, value)
 		if err == nil {
-			t[binary.BigEndian.Uint32(k)] = mark
+			marks[binary.BigEndian.Uint32(key)] = mark
 		}
 		return err
 	})
-	return t, err
+	return marks, err
 }
 
 func markKey(queue uint32) [4]byte {
-	var k [4]byte
-	binary.BigEndian.PutUint32(k[:], queue)
-	return k
+	var key [4]byte
+	binary.BigEndian.PutUint32(key[:], queue)
+	return key
 }
 
+// decodeMark decodes a watermark, and checks the size of its key.
 func decodeMark(key, framed []byte) (uint64, error) {
-	v, err := unframe(bucketHistoryMark, key, framed)
+	value, err := unframe(bucketHistoryMark, key, framed)
 	if err != nil {
 		return 0, err
 	}
-	if len(key) != 4 || len(v) != 8 {
+	if len(key) != 4 || len(value) != 8 {
 		return 0, corrupt(bucketHistoryMark, key, "size is out of bounds")
 	}
-	return binary.BigEndian.Uint64(v), nil
+	return binary.BigEndian.Uint64(value), nil
 }
 
 // trim writes the watermarks that moved, and deletes as much history below the watermarks in todo
 // as the budget allows. It returns the unfinished trims.
 func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
-	for _, m := range moved {
-		key := markKey(m.Queue)
+	for _, trim := range moved {
+		key := markKey(trim.Queue)
 		var before [8]byte
-		binary.BigEndian.PutUint64(before[:], todo[m.Queue])
-		if err := w.historyMark.put(key[:], w.historyMark.get(key[:]), frame(&w.arena, key[:], before[:])); err != nil {
-			return nil, fmt.Errorf("watermark of queue %d: %w", m.Queue, err)
+		binary.BigEndian.PutUint64(before[:], todo[trim.Queue])
+		old := w.historyMark.get(key[:])
+		value := frame(&w.arena, key[:], before[:])
+		if err := w.historyMark.put(key[:], old, value); err != nil {
+			return nil, fmt.Errorf("watermark of queue %d: %w", trim.Queue, err)
 		}
 	}
+
 	budget := trimBudget + 2*w.historyAdded
 	for _, queue := range slices.Sorted(maps.Keys(todo)) {
-		n, err := w.trimQueue(queue, todo[queue], budget)
+		deleted, err := w.trimQueue(queue, todo[queue], budget)
 		if err != nil {
 			return nil, fmt.Errorf("trim history of queue %d: %w", queue, err)
 		}
-		budget -= n
+
+		budget -= deleted
 		if budget <= 0 {
-			break
+			break // the queue may have more to delete, so it stays in todo
 		}
 		delete(todo, queue)
 	}
@@ -195,13 +231,14 @@ func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error)
 			return 0, err
 		}
 	}
-	stones := w.tombstonesBelow(queue, before, budget-len(keys))
-	for _, key := range stones {
+
+	tombstones := w.tombstonesBelow(queue, before, budget-len(keys))
+	for _, key := range tombstones {
 		if err := w.historyDelete.remove(key, w.historyDelete.get(key)); err != nil {
 			return 0, err
 		}
 	}
-	return len(keys) + len(stones), nil
+	return len(keys) + len(tombstones), nil
 }
 
 // trimChunks returns the keys of up to budget chunks that are entirely below the watermark, and
@@ -209,10 +246,12 @@ func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error)
 func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, error) {
 	var keys [][]byte
 	start := historyKey(queue, 0)
-	c := newCursor(w.history.Bucket, passRecords, false)
-	for k, v := c.Seek(start[:]); belowMark(k, queue, before) && len(keys) < budget; {
-		chunk, err := decodeChunk(k, v)
-		next, nextValue := c.Next()
+	cursor := newCursor(w.history.Bucket, passRecords, false /* backwards */)
+
+	key, value := cursor.Seek(start[:])
+	for belowMark(key, queue, before) && len(keys) < budget {
+		chunk, err := decodeChunk(key, value)
+		next, nextValue := cursor.Next()
 		switch {
 		case err == nil && chunk.last() >= before:
 			return keys, nil
@@ -227,45 +266,53 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 		default:
 			// The damaged chunk is entirely below the watermark. Its index values remain, but readers
 			// treat locations below the watermark as not found.
-			w.logger.Warn("dropping a damaged chunk of the history, which is past its retention", "error", err)
+			w.logger.Warn("dropping a damaged chunk of the history, which is past its retention",
+				"error", err)
 		}
-		keys = append(keys, k)
-		k, v = next, nextValue
+
+		keys = append(keys, key)
+		key, value = next, nextValue
 	}
 	return keys, nil
 }
 
-// trimIndex deletes the index values whose last location is in c.
-func (w *writer) trimIndex(c chunk) error {
-	for i := range c.count() {
-		group := uint64(c.id(i) >> groupBits)
-		if i > 0 && group == uint64(c.id(i-1)>>groupBits) {
+// trimIndex deletes the index values whose last location is in the chunk.
+func (w *writer) trimIndex(chunk chunk) error {
+	for i := range chunk.count() {
+		group := uint64(chunk.id(i) >> groupBits)
+		if i > 0 && group == uint64(chunk.id(i-1)>>groupBits) {
 			continue
 		}
-		key := indexKey(group, c.queue, c.run)
-		v := w.historyID.get(key[:])
-		if v == nil {
+
+		key := indexKey(group, chunk.queue, chunk.run)
+		value := w.historyID.get(key[:])
+		if value == nil {
 			continue
 		}
-		x, err := decodeIndex(key[:], v)
+
+		index, err := decodeIndex(key[:], value)
 		if err != nil {
 			w.logger.Warn("dropping damaged parts of the history", "error", err)
-		} else if c.run+uint64(x.largest) > c.last() {
-			continue
+		} else if chunk.run+uint64(index.largest) > chunk.last() {
+			continue // the value also locates tasks in a later chunk
 		}
-		if err := w.historyID.remove(key[:], v); err != nil {
+		if err := w.historyID.remove(key[:], value); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// tombstonesBelow returns the keys of up to budget tombstones of a queue that are below the watermark.
 func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]byte {
 	var keys [][]byte
 	start := historyKey(queue, 0)
-	c := w.historyDelete.Cursor()
-	for k, _ := c.Seek(start[:]); belowMark(k, queue, before) && len(keys) < budget; k, _ = c.Next() {
-		keys = append(keys, k)
+	cursor := w.historyDelete.Cursor()
+
+	key, _ := cursor.Seek(start[:])
+	for belowMark(key, queue, before) && len(keys) < budget {
+		keys = append(keys, key)
+		key, _ = cursor.Next()
 	}
 	return keys
 }
@@ -273,5 +320,7 @@ func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]by
 // belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and
 // has a sequence number below before.
 func belowMark(key []byte, queue uint32, before uint64) bool {
-	return len(key) == 12 && binary.BigEndian.Uint32(key) == queue && binary.BigEndian.Uint64(key[4:]) < before
+	return len(key) == 12 &&
+		binary.BigEndian.Uint32(key) == queue &&
+		binary.BigEndian.Uint64(key[4:]) < before
 }

@@ -45,9 +45,13 @@ const (
 // from those that match asidePattern. It leaves all other names alone.
 func usedNames() []string {
 	return []string{
-		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
-		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
-		restoringName, restoringName + disk.New, activityName, activityName + disk.New, sessionsName, sessionsName + disk.New,
+		tagName, lockName, incomingName, stateName, logName, segmentsName,
+		imagesName, outputName, quarantineName, setAsideName,
+		identityName, identityName + disk.New,
+		divergedName, divergedName + disk.New,
+		restoringName, restoringName + disk.New,
+		activityName, activityName + disk.New,
+		sessionsName, sessionsName + disk.New,
 		unixsocket.Name, unixsocket.DashboardName, authName, guardName,
 	}
 }
@@ -132,11 +136,15 @@ func (d Dir) create() error {
 // enter. The caller must hold the directory's lock.
 func (d Dir) clean() error {
 	path := d.Incoming()
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSymlink { // files cannot be moved from another file system
+	// A symbolic link may lead to another file system, from which files cannot be moved.
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSymlink {
 		_ = os.Remove(path)
 	}
+
+	// Recreate the directory if it is empty or missing, because a new one has the right owner.
 	_, err := disk.RemoveNamed(path, isTemporary)
-	if removal := syscall.Rmdir(path); removal == nil || errors.Is(removal, fs.ErrNotExist) { // a new directory has the right owner
+	rmdirErr := syscall.Rmdir(path)
+	if rmdirErr == nil || errors.Is(rmdirErr, fs.ErrNotExist) {
 		err = disk.Mkdir(path)
 	} else if err == nil { // it holds a program's files
 		_ = os.Chmod(path, 0o700) // some file systems have no modes
@@ -148,10 +156,12 @@ func (d Dir) clean() error {
 }
 
 // temporary returns a path in Incoming that clean removes.
-func (d Dir) temporary(name string) string { return filepath.Join(d.Incoming(), name+disk.TempSuffix) }
+func (d Dir) temporary(name string) string {
+	return filepath.Join(d.Incoming(), name+disk.TempSuffix)
+}
 
-func isTemporary(e fs.DirEntry) bool {
-	return strings.HasSuffix(e.Name(), disk.TempSuffix) || unixsocket.IsUnfinished(e)
+func isTemporary(entry fs.DirEntry) bool {
+	return strings.HasSuffix(entry.Name(), disk.TempSuffix) || unixsocket.IsUnfinished(entry)
 }
 
 // exists reports whether path exists.
@@ -169,59 +179,67 @@ type dirLock struct{ *os.File }
 // Close releases the lock. Closing the file is not enough, because a child process shares it
 // between fork and exec.
 func (l *dirLock) Close() error {
-	return errors.Join(syscall.Flock(int(l.Fd()), syscall.LOCK_UN), l.File.Close())
+	unlockErr := syscall.Flock(int(l.Fd()), syscall.LOCK_UN)
+	return errors.Join(unlockErr, l.File.Close())
 }
 
 // lockDir locks the directory until the lock is closed or the process exits. Every use of a data
 // directory starts here, so this is where another program's directory is refused.
-func lockDir(d Dir) (*dirLock, error) {
-	if err := d.own(); err != nil {
+func lockDir(dir Dir) (*dirLock, error) {
+	if err := dir.own(); err != nil {
 		return nil, err
 	}
-	f, err := disk.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
+
+	file, err := disk.OpenFile(dir.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		defer f.Close()
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		defer file.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: data directory %s is in use by another process%s", ErrLocked, d, lockOwner(f)+d.socketHint())
+			return nil, fmt.Errorf("%w: data directory %s is in use by another process%s",
+				ErrLocked, dir, lockOwner(file)+dir.socketHint())
 		}
-		return nil, fmt.Errorf("lock data directory %s: %w", d, err)
+		return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
 	}
+
 	// The process ID is used only in error messages. Ignore write errors, so that a member can start
 	// on a full disk.
-	if err := f.Truncate(0); err == nil {
-		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	if err := file.Truncate(0); err == nil {
+		_, _ = file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	for _, path := range []string{d.Socket(), d.DashboardSocket()} {
-		if isSocket(path) { // a server crashed, or the directory is a copy
+
+	// A socket remains if a server crashed, or if the directory is a copy.
+	for _, path := range []string{dir.Socket(), dir.DashboardSocket()} {
+		if isSocket(path) {
 			_ = os.Remove(path)
 		}
 	}
-	return &dirLock{f}, nil
+	return &dirLock{file}, nil
 }
 
 // InUse reports whether a process holds the lock of a data directory. It changes nothing, and is
 // cheap enough to poll.
 func InUse(dir string) bool {
-	f, err := os.Open(Dir(dir).Lock())
+	file, err := os.Open(Dir(dir).Lock())
 	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist) // a process without free descriptors must not try to open the directory
+		// A process without free descriptors must not try to open the directory.
+		return !errors.Is(err, fs.ErrNotExist)
 	}
-	lock := &dirLock{f}
-	err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
+
+	lock := &dirLock{file}
+	err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
 	_ = lock.Close() // nothing was written
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
 // lockOwner returns " (pid N)" for the process ID in the lock file, or "" if the file has none.
-func lockOwner(f *os.File) string {
-	b, err := io.ReadAll(io.LimitReader(f, 32))
+func lockOwner(file *os.File) string {
+	text, err := io.ReadAll(io.LimitReader(file, 32))
 	if err != nil {
 		return ""
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil {
 		return ""
 	}
@@ -245,17 +263,18 @@ func MarkDiverged(dir, text string) error {
 // Divergence reports whether dir is marked as diverged, and returns the text that was passed to
 // MarkDiverged.
 func Divergence(dir string) (string, bool, error) {
-	f, err := os.Open(Dir(dir).Diverged())
+	file, err := os.Open(Dir(dir).Diverged())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}
 	if err != nil {
 		return "", false, fmt.Errorf("open the divergence marker: %w", err)
 	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxDivergence))
+	defer file.Close()
+
+	text, err := io.ReadAll(io.LimitReader(file, maxDivergence))
 	if err != nil {
 		return "", true, fmt.Errorf("read the divergence marker: %w", err)
 	}
-	return strings.TrimSpace(string(b)), true, nil
+	return strings.TrimSpace(string(text)), true, nil
 }
