@@ -116,8 +116,7 @@ func (e *encoder) members(v reflect.Value) {
 		switch {
 		case field.verbatim && e.embeds:
 			e.embed(v.Interface(), field.key)
-		case field.optional && value.IsNil():
-		// An unset field is omitted.
+		case field.optional && value.IsNil(): // an unset field is omitted
 		case value.Kind() == reflect.Interface:
 			// A oneof points to a wrapper struct, whose only field is the one that is set.
 			e.members(value.Elem())
