@@ -6,6 +6,17 @@ import (
 	"slices"
 )
 
+// A checkpoint brings the state file up to date with the machine. It can be large, so it is built
+// in steps, between which entries are still applied:
+//
+//  1. Prepare encodes changed records in advance (checkpoint_record.go).
+//  2. Freeze fixes the state that the checkpoint describes, and begins a new generation of changes.
+//  3. Capture encodes the tasks of the frozen generation, a few at a time.
+//  4. Frozen returns the checkpoint, which the machine's owner writes to the state file.
+//  5. Shed evicts payloads that are now on disk, and Committed ends the checkpoint.
+//
+// dirtySet tracks the changes, and explains why the checkpoint stays consistent.
+
 // Record is a record to write. A nil Value deletes it.
 type Record struct {
 	Kind  Kind
@@ -19,6 +30,7 @@ type TaskChange struct {
 	Record      []byte
 	Payload     []byte
 	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
+
 	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this
 	// new task. Payload is then nil. That task is also in the checkpoint, so the payload must be
 	// copied before the checkpoint changes it.
@@ -31,9 +43,11 @@ type Finished struct {
 	Sequence uint64 // in its queue's history
 	Record   []byte // without the payload; see StoredRecord
 	Payload  []byte
+
 	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live
 	// record in the state file.
 	PayloadOnDisk bool
+
 	// PayloadFrom, unless it is 0, is the task from whose live record the payload must be copied
 	// instead; see TaskChange.PayloadFrom.
 	PayloadFrom ID
@@ -67,7 +81,9 @@ type Checkpoint struct {
 
 	removed    []ID // Frozen adds these to Tasks as deletions, unless they are in reimported
 	reimported map[ID]struct{}
-	versions   series[Record] // encoded versions of records; Frozen puts the last version of each in Records
+
+	// versions has the encoded versions of records. Frozen puts the last of each in Records.
+	versions series[Record]
 }
 
 // dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has
@@ -77,29 +93,36 @@ type Checkpoint struct {
 // capture. To keep the checkpoint a consistent snapshot, touch captures a task of the frozen
 // generation before its first change.
 type dirtySet struct {
-	gen           uint8          // current generation; alternates between 1 and 2, as only two exist at a time
-	tasks         []slot         // tasks changed in this generation; a slot may have been freed or reused
-	hashed        int            // length of the prefix of tasks that has been hashed
-	changedAgain  series[slot]   // tasks that changed again after they were hashed
-	removed       []ID           // tasks that are in the state file but no longer in memory
-	reimported    []ID           // imported tasks, which may be live although they are in removed
+	// gen is the current generation. It alternates between 1 and 2, as only two exist at a time.
+	gen   uint8
+	bytes int // approximate size of the next checkpoint
+
+	// The tasks that have changed in the current generation.
+	tasks        []slot       // a slot may have been freed or reused
+	hashed       int          // length of the prefix of tasks that has been hashed
+	changedAgain series[slot] // tasks that changed again after they were hashed
+	removed      []ID         // tasks that are in the state file but no longer in memory
+	reimported   []ID         // imported tasks, which may be live although they are in removed
+
+	// The other changes of the current generation.
 	records       recordSet      // changed records whose current version is not in versions
 	versions      series[Record] // encoded records for the next checkpoint, oldest version first
 	unprepared    int            // changed records that remained after the last Prepare
-	erased        []FinishedRef
-	deletedQueues []HistoryTrim // history trims for deleted queues
-	bytes         int           // approximate size of the next checkpoint
+	erased        []FinishedRef  // finished tasks that were deleted
+	deletedQueues []HistoryTrim  // history trims for deleted queues
 
-	frozenGen uint8 // generation being captured, or 0
-	frozen    []slot
-	next      int // index of the next task in frozen to capture
-	cp        *Checkpoint
+	// The checkpoint in progress.
+	cp        *Checkpoint        // nil from Committed until the next Freeze
+	frozenGen uint8              // generation being captured, or 0
+	frozen    []slot             // tasks changed in that generation
+	next      int                // index of the next task in frozen to capture
 	captured  series[TaskChange] // moved to cp.Tasks by Frozen
-	sorted    bool
-	unshed    int  // number of leading tasks in cp that Shed has not examined yet
-	dormant   []ID // cp's tasks whose payloads and values leave memory regardless of the budget
+	sorted    bool               // Frozen has completed cp
+	unshed    int                // number of leading tasks in cp that Shed has not examined yet
+	dormant   []ID               // cp's tasks whose payloads and values are always evicted
 
-	chunk  []byte   // current chunk of copyBytes
+	// The memory that copyBytes allocates from.
+	chunk  []byte   // current chunk
 	chunks [][]byte // all chunks of this generation
 	spare  [][]byte // chunks for reuse
 	old    [][]byte // chunks of the frozen generation
@@ -122,28 +145,30 @@ func newDirtySet() dirtySet {
 }
 
 // markRemoved records that a task has left memory.
-func (d *dirtySet) markRemoved(r *record) {
-	if r.flags&flagOnDisk != 0 {
-		d.removed = append(d.removed, r.id)
+func (d *dirtySet) markRemoved(rec *record) {
+	if rec.flags&flagOnDisk != 0 {
+		d.removed = append(d.removed, rec.id)
 	}
 }
 
-// copyBytes copies v into memory that stays unchanged until the generation is committed.
-func (d *dirtySet) copyBytes(v []byte) []byte {
-	if cap(d.chunk)-len(d.chunk) < len(v) {
-		d.newChunk(len(v))
+// copyBytes copies value into memory that stays unchanged until the generation is committed.
+func (d *dirtySet) copyBytes(value []byte) []byte {
+	if cap(d.chunk)-len(d.chunk) < len(value) {
+		d.newChunk(len(value))
 	}
-	n := len(d.chunk)
-	d.chunk = append(d.chunk, v...)
-	return d.chunk[n:len(d.chunk):len(d.chunk)]
+	start := len(d.chunk)
+	d.chunk = append(d.chunk, value...)
+	return d.chunk[start:len(d.chunk):len(d.chunk)]
 }
 
-func (d *dirtySet) newChunk(n int) {
+// newChunk replaces the current chunk with an empty one that has room for size bytes.
+func (d *dirtySet) newChunk(size int) {
 	switch last := len(d.spare) - 1; {
-	case n > encodeChunkSize:
-		d.chunk = make([]byte, 0, n)
+	case size > encodeChunkSize:
+		d.chunk = make([]byte, 0, size)
 	case last >= 0:
-		d.chunk, d.spare = d.spare[last][:0], d.spare[:last]
+		d.chunk = d.spare[last][:0]
+		d.spare = d.spare[:last]
 	default:
 		d.chunk = make([]byte, 0, encodeChunkSize)
 	}
@@ -151,28 +176,34 @@ func (d *dirtySet) newChunk(n int) {
 }
 
 // touch marks a task for saving and rehashing. It must be called before any change to the task.
-func (m *Machine) touch(s slot, r *record) {
-	m.lastChanged = r.id
-	m.meter.noteTask(s)
-	d := &m.dirty
-	if d.frozenGen != 0 && r.gen == d.frozenGen {
-		m.capture(r)
+func (m *Machine) touch(slot slot, rec *record) {
+	m.lastChanged = rec.id
+	m.meter.noteTask(slot)
+
+	// The frozen checkpoint needs the version from before this change.
+	dirty := &m.dirty
+	if dirty.frozenGen != 0 && rec.gen == dirty.frozenGen {
+		m.capture(rec)
 	}
-	if r.gen == d.gen && r.flags&flagRehash == 0 { // the task has been hashed since its first change
-		d.changedAgain.push(s)
+
+	hashedSinceChange := rec.gen == dirty.gen && rec.flags&flagRehash == 0
+	if hashedSinceChange {
+		dirty.changedAgain.push(slot)
 	}
-	r.flags |= flagRehash // after capture, which hashes the old version and clears the flag
-	if r.gen == d.gen {
+	rec.flags |= flagRehash // after capture, which hashes the old version and clears the flag
+	if rec.gen == dirty.gen {
 		return
 	}
-	r.gen = d.gen
-	d.tasks = append(d.tasks, s)
-	d.bytes += recordOverhead
-	if r.cold != 0 {
-		d.bytes += m.arena.size(r.cold)
+
+	// This is the task's first change in the current generation.
+	rec.gen = dirty.gen
+	dirty.tasks = append(dirty.tasks, slot)
+	dirty.bytes += recordOverhead
+	if rec.cold != 0 {
+		dirty.bytes += m.arena.size(rec.cold)
 	}
-	if r.flags&flagPayloadOnDisk == 0 || r.payloadLen <= InlinePayload {
-		d.bytes += int(r.payloadLen)
+	if rec.flags&flagPayloadOnDisk == 0 || rec.payloadLen <= InlinePayload {
+		dirty.bytes += int(rec.payloadLen)
 	}
 }
 
@@ -182,45 +213,75 @@ func (m *Machine) DirtyBytes() int { return m.dirty.bytes }
 // Freeze begins a checkpoint of the current state. It needs the write lock. The previous checkpoint
 // must have been ended with Committed.
 func (m *Machine) Freeze() {
-	d := &m.dirty
-	if d.cp != nil {
+	dirty := &m.dirty
+	if dirty.cp != nil {
 		panic("task: Freeze before the last checkpoint was committed")
 	}
-	d.cp = &Checkpoint{Deleted: d.erased, Bytes: d.bytes}
-	d.sorted = false
+
+	dirty.cp = &Checkpoint{Deleted: dirty.erased, Bytes: dirty.bytes}
+	dirty.sorted = false
 	m.encodeRest()
-	d.cp.versions, d.versions = d.versions, series[Record]{}
-	d.cp.removed = d.removed // there may be millions, so Frozen processes them without the lock
-	for _, id := range d.reimported {
-		if m.index.get(id) != 0 { // the task is rewritten instead of deleted
-			if d.cp.reimported == nil {
-				d.cp.reimported = map[ID]struct{}{}
-			}
-			d.cp.reimported[id] = struct{}{}
+	dirty.cp.versions = dirty.versions
+	dirty.versions = series[Record]{}
+
+	m.freezeRemovals()
+	m.freezeHistory()
+	dirty.nextGeneration()
+}
+
+// freezeRemovals passes the removed tasks to the new checkpoint. There may be millions, so they are
+// not processed here: Frozen does that without the lock.
+func (m *Machine) freezeRemovals() {
+	checkpoint := m.dirty.cp
+	checkpoint.removed = m.dirty.removed
+
+	// An imported task that is still live is rewritten instead of deleted.
+	for _, id := range m.dirty.reimported {
+		if m.index.get(id) == 0 {
+			continue
+		}
+		if checkpoint.reimported == nil {
+			checkpoint.reimported = map[ID]struct{}{}
+		}
+		checkpoint.reimported[id] = struct{}{}
+	}
+}
+
+// freezeHistory moves the finished tasks and history trims of all queues to the new checkpoint.
+func (m *Machine) freezeHistory() {
+	checkpoint := m.dirty.cp
+	for queue := range m.allQueues() {
+		if len(queue.recent) > 0 {
+			chunk := HistoryChunk{Queue: queue.number, Tasks: queue.recent}
+			checkpoint.History = append(checkpoint.History, chunk)
+			queue.recent = nil
+		}
+		if queue.history.trimmed {
+			queue.history.trimmed = false
+			trim := HistoryTrim{Queue: queue.number, Before: queue.history.first}
+			checkpoint.Trims = append(checkpoint.Trims, trim)
 		}
 	}
-	for q := range m.allQueues() {
-		if len(q.recent) > 0 {
-			d.cp.History = append(d.cp.History, HistoryChunk{Queue: q.number, Tasks: q.recent})
-			q.recent = nil
-		}
-		if q.history.trimmed {
-			q.history.trimmed = false
-			d.cp.Trims = append(d.cp.Trims, HistoryTrim{Queue: q.number, Before: q.history.first})
-		}
-	}
-	d.cp.Trims = append(d.cp.Trims, d.deletedQueues...)
-	d.deletedQueues = nil
+
+	checkpoint.Trims = append(checkpoint.Trims, m.dirty.deletedQueues...)
+	m.dirty.deletedQueues = nil
 	m.recent.freeze()
+}
+
+// nextGeneration makes the current generation the frozen one, and begins an empty one.
+func (d *dirtySet) nextGeneration() {
+	d.frozenGen = d.gen
+	d.gen = 3 - d.gen // alternates between 1 and 2
 	d.frozen, d.tasks = d.tasks, d.frozen[:0]
 	d.next = 0
-	d.hashed, d.changedAgain = 0, series[slot]{}
-	d.frozenGen = d.gen
-	d.gen = 3 - d.gen
+
+	d.hashed = 0
+	d.changedAgain = series[slot]{}
 	d.removed = nil
 	d.reimported = nil
 	d.erased = nil
 	d.bytes = 0
+
 	d.keepLast()
 	d.old = d.chunks
 	d.chunks = nil
@@ -231,54 +292,60 @@ func (m *Machine) Freeze() {
 // write lock, which may be released between calls, because touch captures a task before Apply
 // changes it.
 func (m *Machine) Capture(n int) bool {
-	d := &m.dirty
-	for ; n > 0 && d.next < len(d.frozen); n-- {
-		r := m.tasks.at(d.frozen[d.next])
-		d.next++
-		if r.gen == d.frozenGen {
-			m.capture(r)
+	dirty := &m.dirty
+	for ; n > 0 && dirty.next < len(dirty.frozen); n-- {
+		rec := m.tasks.at(dirty.frozen[dirty.next])
+		dirty.next++
+		if rec.gen == dirty.frozenGen { // otherwise it has been captured already
+			m.capture(rec)
 		}
 	}
-	if d.next < len(d.frozen) {
+	if dirty.next < len(dirty.frozen) {
 		return false
 	}
-	d.frozenGen = 0
-	if cap(d.frozen) > maxSpareSlots {
-		d.frozen, d.next = nil, 0
+
+	dirty.frozenGen = 0
+	if cap(dirty.frozen) > maxSpareSlots {
+		dirty.frozen = nil
+		dirty.next = 0
 	}
 	return true
 }
 
 // capture encodes a task of the frozen generation.
-func (m *Machine) capture(r *record) {
-	d := &m.dirty
-	m.scratch = m.appendTask(m.scratch[:0], r)
-	m.setHash(r, m.scratch)
-	c := TaskChange{ID: r.id}
-	chunk, chunks := d.chunk, d.chunks // allocate from the frozen generation's chunks
-	d.chunk, d.chunks = d.last(), d.old
-	c.Record = d.copyBytes(m.scratch)
+func (m *Machine) capture(rec *record) {
+	dirty := &m.dirty
+	m.scratch = m.appendTask(m.scratch[:0], rec)
+	m.setHash(rec, m.scratch)
+
+	// The copies must be released with the frozen checkpoint, so copyBytes is switched to the frozen
+	// generation's chunks while it makes them.
+	currentChunk, currentChunks := dirty.chunk, dirty.chunks
+	dirty.chunk, dirty.chunks = dirty.last(), dirty.old
+	change := TaskChange{ID: rec.id}
+	change.Record = dirty.copyBytes(m.scratch)
 	switch {
-	case r.payloadLen == 0:
-	case r.flags&flagPayloadOnDisk != 0:
-		c.KeepPayload = true
-	case r.payload == 0:
-		c.PayloadFrom = m.coldOf(r).failure.ID
+	case rec.payloadLen == 0:
+	case rec.flags&flagPayloadOnDisk != 0:
+		change.KeepPayload = true
+	case rec.payload == 0: // a failure task whose payload is still that of the failed task
+		change.PayloadFrom = m.coldOf(rec).failure.ID
 	default:
-		c.Payload = d.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
+		change.Payload = dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
 	}
-	d.keepLast()
-	d.old = d.chunks
-	d.chunk, d.chunks = chunk, chunks
-	r.flags |= flagOnDisk
-	if r.payloadLen > 0 {
-		r.flags |= flagPayloadOnDisk
+	dirty.keepLast()
+	dirty.old = dirty.chunks
+	dirty.chunk, dirty.chunks = currentChunk, currentChunks
+
+	rec.flags |= flagOnDisk
+	if rec.payloadLen > 0 {
+		rec.flags |= flagPayloadOnDisk
 	}
-	if r.flags&flagJournal != 0 && m.isDormant(r) {
-		d.dormant = append(d.dormant, r.id)
+	if rec.flags&flagJournal != 0 && m.isDormant(rec) {
+		dirty.dormant = append(dirty.dormant, rec.id)
 	}
-	r.gen = 0
-	d.captured.push(c)
+	rec.gen = 0
+	dirty.captured.push(change)
 }
 
 // last returns the frozen generation's current chunk.
@@ -299,27 +366,40 @@ func (d *dirtySet) keepLast() {
 // Frozen returns the captured checkpoint. It stays valid, and may be read without a lock, until
 // Committed.
 func (m *Machine) Frozen() *Checkpoint {
-	d := &m.dirty
-	if d.cp == nil || d.frozenGen != 0 {
+	dirty := &m.dirty
+	if dirty.cp == nil || dirty.frozenGen != 0 {
 		panic("task: Frozen without a captured checkpoint")
 	}
-	if !d.sorted {
-		d.cp.Tasks = make([]TaskChange, 0, d.captured.len()+len(d.cp.removed))
-		for i := range d.captured.len() {
-			d.cp.Tasks = append(d.cp.Tasks, *d.captured.at(i))
-		}
-		d.captured = series[TaskChange]{}
-		for _, id := range d.cp.removed {
-			if _, back := d.cp.reimported[id]; !back {
-				d.cp.Tasks = append(d.cp.Tasks, TaskChange{ID: id})
-			}
-		}
-		d.cp.removed, d.cp.reimported = nil, nil
-		d.cp.Records, d.cp.versions = lastVersions(&d.cp.versions), series[Record]{}
-		slices.SortFunc(d.cp.Tasks, func(a, b TaskChange) int { return cmp.Compare(a.ID, b.ID) })
-		d.sorted, d.unshed = true, len(d.cp.Tasks)
+	if !dirty.sorted {
+		dirty.complete()
 	}
-	return d.cp
+	return dirty.cp
+}
+
+// complete fills in the tasks and records of the captured checkpoint, in their final order.
+func (d *dirtySet) complete() {
+	checkpoint := d.cp
+	tasks := make([]TaskChange, 0, d.captured.len()+len(checkpoint.removed))
+	for i := range d.captured.len() {
+		tasks = append(tasks, *d.captured.at(i))
+	}
+	d.captured = series[TaskChange]{}
+
+	for _, id := range checkpoint.removed {
+		if _, isLive := checkpoint.reimported[id]; !isLive {
+			tasks = append(tasks, TaskChange{ID: id})
+		}
+	}
+	checkpoint.removed = nil
+	checkpoint.reimported = nil
+
+	checkpoint.Records = lastVersions(&checkpoint.versions)
+	checkpoint.versions = series[Record]{}
+
+	slices.SortFunc(tasks, func(a, b TaskChange) int { return cmp.Compare(a.ID, b.ID) })
+	checkpoint.Tasks = tasks
+	d.unshed = len(tasks)
+	d.sorted = true
 }
 
 // Shed evicts payloads that the frozen checkpoint has made durable, until the cached bytes are
@@ -329,22 +409,23 @@ func (m *Machine) Frozen() *Checkpoint {
 // Shed examines up to n tasks and reports whether it is done. It needs the write lock, which may be
 // released between calls.
 func (m *Machine) Shed(payloadBudget, n int) bool {
-	d := &m.dirty
-	for ; len(d.dormant) > 0; n-- {
+	dirty := &m.dirty
+	for ; len(dirty.dormant) > 0; n-- {
 		if n == 0 {
 			return false
 		}
-		m.evictDormant(d.dormant[0])
-		d.dormant = d.dormant[1:]
+		m.evictDormant(dirty.dormant[0])
+		dirty.dormant = dirty.dormant[1:]
 	}
-	d.dormant = nil
-	for ; d.unshed > 0 && m.resident > payloadBudget; n-- {
+	dirty.dormant = nil
+
+	for ; dirty.unshed > 0 && m.resident > payloadBudget; n-- {
 		if n == 0 {
 			return false
 		}
-		d.unshed--
-		if c := &d.cp.Tasks[d.unshed]; len(c.Payload) > 0 {
-			m.evict(c.ID)
+		dirty.unshed--
+		if change := &dirty.cp.Tasks[dirty.unshed]; len(change.Payload) > 0 {
+			m.evict(change.ID)
 		}
 	}
 	return true
@@ -354,30 +435,34 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 // read from disk from now on, and any eviction that Shed has not done is completed. It needs the
 // write lock.
 func (m *Machine) Committed(payloadBudget int) {
-	d := &m.dirty
+	dirty := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)
-	m.evictResults(d.cp.Records)
-	m.evictValues(d.cp.Records, payloadBudget)
-	d.cp = nil
+	m.evictResults(dirty.cp.Records)
+	m.evictValues(dirty.cp.Records, payloadBudget)
+
+	dirty.cp = nil
 	m.recent.committed()
-	for _, c := range d.old {
-		if cap(c) == encodeChunkSize && len(d.spare) < maxSpareChunks {
-			d.spare = append(d.spare, c)
+
+	for _, chunk := range dirty.old {
+		if cap(chunk) == encodeChunkSize && len(dirty.spare) < maxSpareChunks {
+			dirty.spare = append(dirty.spare, chunk)
 		}
 	}
-	d.old = nil
+	dirty.old = nil
 }
 
+// evict releases the memory of a task's payload, if the task is live and its payload is on disk.
 func (m *Machine) evict(id ID) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return
 	}
-	r := m.tasks.at(s)
-	if r.payload == 0 || r.flags&flagPayloadOnDisk == 0 {
+	rec := m.tasks.at(slot)
+	if rec.payload == 0 || rec.flags&flagPayloadOnDisk == 0 {
 		return
 	}
-	m.arena.release(r.payload)
-	m.resident -= int(r.payloadLen)
-	r.payload = 0
+
+	m.arena.release(rec.payload)
+	m.resident -= int(rec.payloadLen)
+	rec.payload = 0
 }

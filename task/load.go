@@ -8,21 +8,33 @@ import (
 	"slices"
 )
 
+// A Loader receives the contents of a state file in three steps: Record for each record other than
+// a task, Task for each live task, and Machine at the end. The indexes are not stored, so the
+// loader rebuilds them. Those that depend on the order of the tasks, or on several records, are
+// built last.
+//
+// An ordinary loader refuses an inconsistent state. One from NewRepairer (repair.go) drops or
+// corrects what it can, and reports its changes.
+
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // Loader builds a machine from the records of a state file.
 type Loader struct {
-	m       *Machine
-	meta    bool
-	last    ID
+	m    *Machine
+	meta bool // the meta record has been loaded
+	last ID   // the last task that was loaded
+
+	// Tasks arrive by ID, so Machine sorts these before it links them.
 	pending []orderedSlot
 	running []orderedSlot
-	values  []loadedValue
-	repair  *repair // if nil, inconsistent records are errors
+
+	values []loadedValue
+	repair *repair // if nil, inconsistent records are errors
 }
 
+// orderedSlot is a loaded task that has yet to be linked into its lane or its session's leases.
 type orderedSlot struct {
-	order   int64
+	order   int64 // record.order of a pending task, or the token of a running task
 	slot    slot
 	session uint64 // session for which a pending task is reserved
 }
@@ -38,25 +50,31 @@ func NewLoader(supported uint32) *Loader {
 
 // Record loads one record. Records must be passed in the order of Kinds, by ascending key within a
 // kind, and before the first task. An error means that the record is invalid or out of order.
-func (l *Loader) Record(k Kind, key, value []byte) error {
-	if err := l.record(k, key, value); err != nil {
-		if errors.Is(err, ErrNewerLevel) { // the record is not corrupt
-			return err
-		}
-		err = fmt.Errorf("record of kind %d, key %x: %w", k, key, err)
-		if l.repair == nil || k == KindMeta {
-			return err
-		}
-		l.repair.drop(k, key, err)
+func (l *Loader) Record(kind Kind, key, value []byte) error {
+	err := l.record(kind, key, value)
+	if err == nil {
+		return nil
 	}
+	if errors.Is(err, ErrNewerLevel) { // the record is not corrupt
+		return err
+	}
+
+	err = fmt.Errorf("record of kind %d, key %x: %w", kind, key, err)
+	if l.repair == nil || kind == KindMeta {
+		return err
+	}
+	l.repair.drop(kind, key, err)
 	return nil
 }
 
-func (l *Loader) record(k Kind, key, value []byte) error {
-	if k == liveTasks || k >= kindEnd || !recordKinds[k].keyed && len(key) != 8 {
+func (l *Loader) record(kind Kind, key, value []byte) error {
+	if kind == liveTasks || kind >= kindEnd {
 		return errCorrupt
 	}
-	return recordKinds[k].load(l, key, value)
+	if !recordKinds[kind].keyed && len(key) != 8 { // the key must be a 64-bit number
+		return errCorrupt
+	}
+	return recordKinds[kind].load(l, key, value)
 }
 
 // LoadedTask is the stored record of a live task, as input to a Loader.
@@ -79,177 +97,221 @@ func (t *LoadedTask) Decode() {
 
 // Task loads one live task, on which Decode must have been called. Tasks must be passed by
 // ascending ID. The payload stays on disk.
-func (l *Loader) Task(t *LoadedTask) error {
-	id, err := t.ID, t.err
+func (l *Loader) Task(loaded *LoadedTask) error {
+	err := loaded.err
 	if err == nil {
-		err = l.task(t)
+		err = l.task(loaded)
 	}
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("task %v: %w", id, err)
+
+	err = fmt.Errorf("task %v: %w", loaded.ID, err)
 	if l.repair == nil {
 		return err
 	}
-	l.repair.lost = append(l.repair.lost, id)
+	l.repair.lost = append(l.repair.lost, loaded.ID)
 	l.repair.note("dropped: %v", err)
 	return nil
 }
 
+// task checks a decoded task and adds it to the machine.
 func (l *Loader) task(loaded *LoadedTask) error {
 	m := l.m
-	id := loaded.ID
-	t := &loaded.stored
-	payloadLen := loaded.PayloadLen
-	changed := l.repair != nil && l.repairTask(id, t)
-	if id <= l.last || id >= m.nextID || int(t.payloadLen) != payloadLen || t.queue == 0 || int(t.queue) >= len(m.queues) || m.queues[t.queue] == m.tombstone {
-		return errCorrupt
+	stored := &loaded.stored
+	changed := false
+	if l.repair != nil {
+		changed = l.repairTask(loaded.ID, stored)
 	}
-	if _, ok := m.queueNames[t.origin]; t.origin != "" && !ok && m.tombstoneHash == 0 {
-		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
+	if err := l.checkTask(loaded); err != nil {
+		return err
 	}
-	l.last = id
-	s, r := m.tasks.alloc()
-	*r = t.record
-	m.tasks.setExtra(r, t.extra)
-	r.id = id
-	t.kind = m.kinds.acquire(t.kindName)
-	m.tasks.setShape(r, t.shape)
-	r.flags |= flagOnDisk
-	if payloadLen > 0 {
-		r.flags |= flagPayloadOnDisk
-	}
-	m.setColdBytes(r, t.cold)
-	var unreached Time
-	if r.cold != 0 {
-		c := m.coldOf(r)
-		m.setDispatchKeys(r, m.dispatchKeysOf(&c))
-		m.addParentRefs(r, c.parents)
-		if r.state != DeadLetter {
-			unreached = c.unreached.Since
+	l.last = loaded.ID
+
+	slot, rec := l.allocTask(loaded)
+	var unreachedSince Time
+	if rec.cold != 0 {
+		cold := m.coldOf(rec)
+		if rec.state != DeadLetter {
+			unreachedSince = cold.unreached.Since
 		}
-		if max(c.rank, c.blockedRank) >= m.nextID {
-			return errCorrupt
-		}
-		if !m.enroll(r, &c) {
-			if l.repair == nil {
-				return errCorrupt
-			}
-			l.repair.note("task %v was in workflow %v, which is lost", id, c.workflow)
-			c.workflow, c.ref = 0, ""
-			r.flags &^= flagWorkflow
-			m.setCold(r, c)
-			changed = true
-		}
-		if c.batch != 0 {
-			if t.cold[0] != coldBatch {
-				return errCorrupt
-			}
-			r.flags |= flagBatch
-		}
-		m.armCancellation(id, c.stepState().cancel)
-		repaired, err := l.linkValues(r)
+		repaired, err := l.linkCold(rec, &cold, stored)
 		if err != nil {
 			return err
 		}
 		changed = changed || repaired
-		if !m.loadStreakRef(c.streak) {
-			if l.repair == nil {
-				return errCorrupt
-			}
-			c = m.coldOf(r)
-			c.streak = streakRef{}
-			m.setCold(r, c)
-			changed = true
-		}
 	}
-	m.index.put(id, s)
-	m.queueOf(r).live[r.state]++
-	m.updateSummary(s, r, r.state)
-	m.queueOf(r).unreached.set(s, unreached)
-	m.queueOf(r).countBytes(r, None, r.state)
-	r.hash = loaded.hash
-	m.hashSum += r.hash
+
+	queue := m.queueOf(rec)
+	m.index.put(loaded.ID, slot)
+	queue.live[rec.state]++
+	m.updateSummary(slot, rec, rec.state)
+	queue.unreached.set(slot, unreachedSince)
+	queue.countBytes(rec, None, rec.state)
+
+	rec.hash = loaded.hash
+	m.hashSum += rec.hash
 	if changed {
-		l.repair.tasks = append(l.repair.tasks, s)
+		l.repair.tasks = append(l.repair.tasks, slot)
 	}
-	return l.enter(s, r, t)
+	return l.enter(slot, rec, stored)
 }
 
-// enter adds a loaded task to the indexes that its state requires.
-func (l *Loader) enter(s slot, r *record, t *storedTask) error {
+// checkTask returns an error if a task is out of order, or contradicts its payload or the records
+// that were loaded before it.
+func (l *Loader) checkTask(loaded *LoadedTask) error {
 	m := l.m
-	if r.flags&flagUnique != 0 {
-		c := m.coldOf(r)
-		m.takeKey(m.queueOf(r), makeUniqueKey(t.queue, c.uniqueKey), r.id, c.windowEnd(r.enqueued)-m.now)
+	stored := &loaded.stored
+	switch {
+	case loaded.ID <= l.last || loaded.ID >= m.nextID,
+		int(stored.payloadLen) != loaded.PayloadLen,
+		stored.queue == 0 || int(stored.queue) >= len(m.queues),
+		m.queues[stored.queue] == m.tombstone:
+		return errCorrupt
 	}
-	if r.state == DeadLetter && r.flags&flagJournal != 0 {
-		if key := m.stepStateOf(r).keptKey; len(key) > 0 {
-			m.keptKeys[uniqueKey(key)] = r.id
-		}
+
+	// A missing origin queue proves corruption only if no queue has ever been deleted.
+	_, originExists := m.queueNames[stored.origin]
+	if stored.origin != "" && !originExists && m.tombstoneHash == 0 {
+		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
 	}
-	if r.flags&flagHoldsKey != 0 {
-		g := m.singletonFor(m.queueOf(r), m.keysOf(r).singleton)
-		if g == nil || g.holder != 0 {
-			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)
-		}
-		g.holder = r.id
-	}
-	switch r.state {
-	case Pending:
-		l.pending = append(l.pending, orderedSlot{r.order, s, t.session})
-	case Running:
-		owner, ok := m.sessions.byID[t.session]
-		if !ok {
-			return fmt.Errorf("%w: running without a session", errCorrupt)
-		}
-		r.owner = owner
-		m.undo.remember(r.id, t.before)
-		l.running = append(l.running, orderedSlot{order: int64(t.token), slot: s})
-	case Blocked:
-		c := m.coldOf(r)
-		m.await(r.id, c.waits)
-		if c.awaitedQueue() != "" {
-			m.roomWaiters.add(c.awaitedQueue(), r.id)
-		}
-	}
-	m.timers.set(s, m.deadline(r))
 	return nil
 }
 
-// Machine finishes loading and returns the machine. No more records or tasks may be loaded afterwards.
+// allocTask copies a decoded task into the slab. It does not add the task to any index.
+func (l *Loader) allocTask(loaded *LoadedTask) (slot, *record) {
+	m := l.m
+	stored := &loaded.stored
+	slot, rec := m.tasks.alloc()
+	*rec = stored.record
+	m.tasks.setExtra(rec, stored.extra)
+	rec.id = loaded.ID
+
+	stored.kind = m.kinds.acquire(stored.kindName)
+	m.tasks.setShape(rec, stored.shape)
+
+	rec.flags |= flagOnDisk
+	if loaded.PayloadLen > 0 {
+		rec.flags |= flagPayloadOnDisk
+	}
+	m.setColdBytes(rec, stored.cold)
+	return slot, rec
+}
+
+// linkCold connects a loaded task to what its cold fields refer to, such as its parents, its
+// workflow and the values in its journal. It reports whether a repair has changed the task.
+func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed bool, err error) {
+	m := l.m
+	m.setDispatchKeys(rec, m.dispatchKeysOf(cold))
+	m.addParentRefs(rec, cold.parents)
+	if max(cold.rank, cold.blockedRank) >= m.nextID {
+		return false, errCorrupt
+	}
+
+	enrolled := m.enroll(rec, cold)
+	if !enrolled {
+		if l.repair == nil {
+			return false, errCorrupt
+		}
+		l.repair.note("task %v was in workflow %v, which is lost", rec.id, cold.workflow)
+		cold.workflow = 0
+		cold.ref = ""
+		rec.flags &^= flagWorkflow
+		m.setCold(rec, *cold)
+		changed = true
+	}
+
+	// flagBatch promises that the batch is the first cold field.
+	if cold.batch != 0 {
+		if stored.cold[0] != coldBatch {
+			return false, errCorrupt
+		}
+		rec.flags |= flagBatch
+	}
+
+	m.armCancellation(rec.id, cold.stepState().cancel)
+	lostValues, err := l.linkValues(rec)
+	if err != nil {
+		return false, err
+	}
+	changed = changed || lostValues
+
+	knownStreak := m.loadStreakRef(cold.streak)
+	if !knownStreak {
+		if l.repair == nil {
+			return false, errCorrupt
+		}
+		current := m.coldOf(rec) // linkValues may have changed the journal
+		current.streak = streakRef{}
+		m.setCold(rec, current)
+		changed = true
+	}
+	return changed, nil
+}
+
+// enter adds a loaded task to the indexes that its state requires.
+func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
+	m := l.m
+	if rec.flags&flagUnique != 0 {
+		cold := m.coldOf(rec)
+		key := makeUniqueKey(stored.queue, cold.uniqueKey)
+		m.takeKey(m.queueOf(rec), key, rec.id, cold.windowEnd(rec.enqueued)-m.now)
+	}
+	if rec.state == DeadLetter && rec.flags&flagJournal != 0 {
+		if key := m.stepStateOf(rec).keptKey; len(key) > 0 {
+			m.keptKeys[uniqueKey(key)] = rec.id
+		}
+	}
+	if rec.flags&flagHoldsKey != 0 {
+		singleton := m.singletonFor(m.queueOf(rec), m.keysOf(rec).singleton)
+		if singleton == nil || singleton.holder != 0 {
+			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)
+		}
+		singleton.holder = rec.id
+	}
+
+	switch rec.state {
+	case Pending:
+		pending := orderedSlot{order: rec.order, slot: slot, session: stored.session}
+		l.pending = append(l.pending, pending)
+	case Running:
+		owner, ok := m.sessions.byID[stored.session]
+		if !ok {
+			return fmt.Errorf("%w: running without a session", errCorrupt)
+		}
+		rec.owner = owner
+		m.undo.remember(rec.id, stored.before)
+		l.running = append(l.running, orderedSlot{order: int64(stored.token), slot: slot})
+	case Blocked:
+		cold := m.coldOf(rec)
+		m.await(rec.id, cold.waits)
+		if cold.awaitedQueue() != "" {
+			m.roomWaiters.add(cold.awaitedQueue(), rec.id)
+		}
+	}
+
+	m.timers.set(slot, m.deadline(rec))
+	return nil
+}
+
+// Machine finishes loading and returns the machine. Nothing may be loaded afterwards.
 func (l *Loader) Machine() (*Machine, error) {
 	m := l.m
 	if !l.meta && (len(m.queues) > 1 || m.tasks.live > 0) {
 		return nil, fmt.Errorf("the counters record is missing: %w", errCorrupt)
 	}
-	for _, list := range [][]orderedSlot{l.pending, l.running} {
-		slices.SortFunc(list, func(a, b orderedSlot) int { return cmp.Compare(a.order, b.order) })
-	}
-	for _, p := range l.pending {
-		m.linkFor(p.slot, m.tasks.at(p.slot), p.session)
-	}
-	for _, r := range l.running {
-		t := m.tasks.at(r.slot)
-		m.sessions.link(&m.tasks, r.slot, t)
-		m.queueOf(t).running.add(&m.tasks, r.slot)
-		m.occupy(t)
-		m.fairKeyOf(m.queueOf(t), m.keysOf(t)) // BusiestKeys needs even the empty key
-	}
+
+	l.linkInOrder()
 	if err := errors.Join(l.linkBatches(), l.dropUnusedValues()); err != nil {
 		return nil, err
 	}
 	if l.repair != nil {
 		l.repairLinks()
 	}
-	for _, n := range m.purges {
-		if int(n) >= len(m.queues) || n == 0 {
-			return nil, fmt.Errorf("purge of an unknown queue: %w", errCorrupt)
-		}
+	if err := l.checkReferences(); err != nil {
+		return nil, err
 	}
-	if !m.checkParents() || !m.checkWorkflows() {
-		return nil, fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w", errCorrupt)
-	}
+
 	m.sortSticky()
 	m.documents.loaded = m.lastToken
 	m.resumeLimits()
@@ -258,11 +320,11 @@ func (l *Loader) Machine() (*Machine, error) {
 	if err := m.finishLoadingSchedules(); err != nil {
 		return nil, err
 	}
-	for q := range m.allQueues() {
-		if dead := q.settings.DeadLetterQueue; dead != "" && m.queueNames[dead] == nil {
-			return nil, fmt.Errorf("the dead letter queue of queue %s does not exist: %w", q.name, errCorrupt)
-		}
+	if err := l.checkDeadLetterQueues(); err != nil {
+		return nil, err
 	}
+
+	// Loading has marked records as changed, although they equal those in the state file.
 	m.dirty.records = newRecordSet()
 	if l.repair != nil {
 		l.repair.finish(m)
@@ -270,4 +332,50 @@ func (l *Loader) Machine() (*Machine, error) {
 	m.resumeQuotas()
 	m.settleMeter()
 	return m, nil
+}
+
+// linkInOrder links the pending tasks into their lanes in dispatch order, and the running tasks
+// into their sessions in the order of their leases.
+func (l *Loader) linkInOrder() {
+	m := l.m
+	byOrder := func(a, b orderedSlot) int { return cmp.Compare(a.order, b.order) }
+	slices.SortFunc(l.pending, byOrder)
+	slices.SortFunc(l.running, byOrder)
+
+	for _, pending := range l.pending {
+		m.linkFor(pending.slot, m.tasks.at(pending.slot), pending.session)
+	}
+	for _, running := range l.running {
+		rec := m.tasks.at(running.slot)
+		m.sessions.link(&m.tasks, running.slot, rec)
+		m.queueOf(rec).running.add(&m.tasks, running.slot)
+		m.occupy(rec)
+		m.fairKeyOf(m.queueOf(rec), m.keysOf(rec)) // BusiestKeys needs even the empty key
+	}
+}
+
+// checkReferences checks the purges, parent outcomes and workflows against the queues and tasks.
+func (l *Loader) checkReferences() error {
+	m := l.m
+	for _, number := range m.purges {
+		if int(number) >= len(m.queues) || number == 0 {
+			return fmt.Errorf("purge of an unknown queue: %w", errCorrupt)
+		}
+	}
+	if !m.checkParents() || !m.checkWorkflows() {
+		return fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w", errCorrupt)
+	}
+	return nil
+}
+
+// checkDeadLetterQueues checks that the dead letter queue of every queue exists.
+func (l *Loader) checkDeadLetterQueues() error {
+	for queue := range l.m.allQueues() {
+		name := queue.settings.DeadLetterQueue
+		if name != "" && l.m.queueNames[name] == nil {
+			return fmt.Errorf("the dead letter queue of queue %s does not exist: %w",
+				queue.name, errCorrupt)
+		}
+	}
+	return nil
 }

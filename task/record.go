@@ -5,12 +5,21 @@ import (
 	"strings"
 )
 
-// recordVersion is the base version of state file records. leveledMeta is the version of the meta
-// record from feature level 2 on. Such a record starts with the feature level, which determines
-// whether the rest can be read.
+// This file encodes the basic records of the state file: live and finished tasks, the meta record,
+// queues, sessions, producers, request IDs and unique windows. Other subjects have their own files,
+// such as hold_record.go. Each decoder follows its encoder, and reads the fields in the same order.
+//
+// A record starts with its version. Released encodings never change, so an encoder chooses the
+// lowest version that can hold its fields; tail.go says where new fields go. wire.go has the
+// encodings of numbers and strings.
+
+// Versions of records.
 const (
+	// recordVersion is the base version of all records.
 	recordVersion = 1
-	leveledMeta   = 2
+	// leveledMeta is the version of the meta record from feature level 2 on. Such a record starts
+	// with the feature level, which determines whether the rest can be read.
+	leveledMeta = 2
 	// readyTask is the version of a task record that includes the time at which the task became
 	// ready.
 	readyTask = 2
@@ -23,58 +32,64 @@ const (
 const maxTimeout = (1<<63 - 1) / 1000
 
 // appendTask encodes a live task without its payload: the canonical form, equal on every member.
-func (m *Machine) appendTask(b []byte, r *record) []byte {
+func (m *Machine) appendTask(b []byte, rec *record) []byte {
+	shape := m.tasks.shape(rec)
+	extra := m.tasks.extra(rec)
+	before, leased := m.undo.before[rec.id]
+
 	version := byte(recordVersion)
-	s := m.tasks.shape(r)
-	x := m.tasks.extra(r)
-	before, leased := m.undo.before[r.id]
 	switch {
 	case leased:
 		version = leasedTask
-	case x.ready != 0:
+	case extra.ready != 0:
 		version = readyTask
 	}
+
 	b = append(b,
 		version,
-		byte(r.state),
-		byte(x.reason),
-		s.priority,
-		r.holdings()|byte(x.basis)<<basisShift,
+		byte(rec.state),
+		byte(extra.reason),
+		shape.priority,
+		rec.holdings()|byte(extra.basis)<<basisShift,
 	)
 	if version >= readyTask {
-		b = appendInt(b, x.ready)
+		b = appendInt(b, extra.ready)
 	}
 	if leased {
 		b = before.append(b)
 	}
-	b = appendUint(b, uint64(s.queue))
-	b = appendBytes(b, m.kindOf(r))
-	b = appendUint(b, uint64(r.payloadLen))
-	b = appendUint(b, uint64(r.payloadSum))
-	b = appendInt(b, r.enqueued)
-	b = appendInt(b, x.at)
-	b = appendInt(b, x.expires)
-	b = appendInt(b, x.started)
-	b = appendUint(b, x.token)
+
+	b = appendUint(b, uint64(shape.queue))
+	b = appendBytes(b, m.kindOf(rec))
+	b = appendUint(b, uint64(rec.payloadLen))
+	b = appendUint(b, uint64(rec.payloadSum))
+	b = appendInt(b, rec.enqueued)
+	b = appendInt(b, extra.at)
+	b = appendInt(b, extra.expires)
+	b = appendInt(b, extra.started)
+	b = appendUint(b, extra.token)
+
+	// Only pending and running tasks have an order and a session.
 	var order int64
 	var session uint64
-	switch r.state {
+	switch rec.state {
 	case Pending:
-		order = r.order
-		session = m.reservedFor(r)
+		order = rec.order
+		session = m.reservedFor(rec)
 	case Running:
-		order = r.order
-		session = m.sessions.all[r.owner].id
+		order = rec.order
+		session = m.sessions.all[rec.owner].id
 	}
 	b = appendInt(b, order)
 	b = appendUint(b, session)
-	b = appendUint(b, uint64(x.attempt))
-	b = appendUint(b, uint64(s.maxAttempts))
-	b = appendUint(b, uint64(x.failures))
-	b = append(b, x.deaths)
-	b = append(b, s.maxDeaths)
-	b = appendUint(b, s.timeout)
-	return append(b, m.coldBytes(r)...)
+
+	b = appendUint(b, uint64(extra.attempt))
+	b = appendUint(b, uint64(shape.maxAttempts))
+	b = appendUint(b, uint64(extra.failures))
+	b = append(b, extra.deaths)
+	b = append(b, shape.maxDeaths)
+	b = appendUint(b, shape.timeout)
+	return append(b, m.coldBytes(rec)...)
 }
 
 // Bits in a task's stored record for the keys that it holds.
@@ -83,6 +98,7 @@ const (
 	holdsSingleton
 )
 
+// holdings returns the bits for the keys that a task holds.
 func (r *record) holdings() (held byte) {
 	if r.flags&flagUnique != 0 {
 		held |= holdsUnique
@@ -106,134 +122,164 @@ type storedTask struct {
 	origin   string // copied from the cold fields
 }
 
+// readTask decodes the output of appendTask. The result aliases b.
 func readTask(b []byte) (storedTask, error) {
 	r := reader{b: b}
-	var t storedTask
+	var stored storedTask
 	version := r.byte()
 	if version < recordVersion || version > leasedTask {
-		return t, errCorrupt
+		return stored, errCorrupt
 	}
-	t.state = State(r.byteMax(byte(stateCount - 1)))
-	t.reason = Reason(r.byteMax(byte(reasonCount - 1)))
-	t.priority = r.byteMax(priorities - 1)
+
+	stored.state = State(r.byteMax(byte(stateCount - 1)))
+	stored.reason = Reason(r.byteMax(byte(reasonCount - 1)))
+	stored.priority = r.byteMax(priorities - 1)
 	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisBackoff)<<basisShift)
-	t.basis = runBasis(held >> basisShift)
+	stored.basis = runBasis(held >> basisShift)
 	if held&holdsUnique != 0 {
-		t.flags |= flagUnique
+		stored.flags |= flagUnique
 	}
+
 	if version == readyTask {
-		t.ready = r.int()
-		if t.ready == 0 {
+		stored.ready = r.int()
+		if stored.ready == 0 {
 			r.fail()
 		}
 	}
 	if version == leasedTask {
-		t.ready = r.int()
-		t.before.read(&r)
-		if t.state != Running || t.before == (beforeLease{}) {
+		stored.ready = r.int()
+		stored.before.read(&r)
+		if stored.state != Running || stored.before == (beforeLease{}) {
 			r.fail()
 		}
 	}
-	t.queue = r.uint32()
-	t.kindName = r.string()
-	t.payloadLen = uint32(r.uintMax(maxPayload))
-	t.payloadSum = r.uint32()
-	t.enqueued = r.int()
-	t.at = r.int()
-	t.expires = r.int()
-	t.started = r.int()
-	t.token = r.uint()
-	t.order = r.int()
-	t.session = r.uint()
-	t.attempt = r.uint16()
-	t.maxAttempts = r.uint16()
-	t.failures = r.uint16()
-	t.deaths = r.byte()
-	t.maxDeaths = r.byte()
-	t.timeout = r.uintMax(maxTimeout)
-	t.cold = r.b
-	if r.bad || t.state == None || t.state.Finished() {
-		return t, errCorrupt
+
+	stored.queue = r.uint32()
+	stored.kindName = r.string()
+	stored.payloadLen = uint32(r.uintMax(maxPayload))
+	stored.payloadSum = r.uint32()
+	stored.enqueued = r.int()
+	stored.at = r.int()
+	stored.expires = r.int()
+	stored.started = r.int()
+	stored.token = r.uint()
+	stored.order = r.int()
+	stored.session = r.uint()
+
+	stored.attempt = r.uint16()
+	stored.maxAttempts = r.uint16()
+	stored.failures = r.uint16()
+	stored.deaths = r.byte()
+	stored.maxDeaths = r.byte()
+	stored.timeout = r.uintMax(maxTimeout)
+	stored.cold = r.b
+	if r.bad || stored.state == None || stored.state.Finished() {
+		return stored, errCorrupt
 	}
-	var c cold
-	c.read(&r)
-	if c.tick.schedule != "" {
+
+	var cold cold
+	cold.read(&r)
+	stored.deriveFrom(&cold)
+	if held&holdsSingleton != 0 {
+		stored.flags |= flagHoldsKey
+	}
+	if !stored.agreesWith(&cold) {
+		r.fail()
+	}
+	return stored, r.done()
+}
+
+// deriveFrom sets the flags and fields that repeat facts from the cold fields.
+func (t *storedTask) deriveFrom(cold *cold) {
+	if cold.tick.schedule != "" {
 		t.flags |= flagScheduled
 	}
-	if c.rank != 0 {
+	if cold.rank != 0 {
 		t.flags |= flagRanked
 	}
-	if len(c.joined) > 0 {
+	if len(cold.joined) > 0 {
 		t.flags |= flagJoined
 	}
-	if c.ordered {
+	if cold.ordered {
 		t.flags |= flagOrdered
 	}
-	if len(c.errors) > 0 {
+	if len(cold.errors) > 0 {
 		t.flags |= flagErrors
 	}
-	if c.giveUp.at != 0 {
+	if cold.giveUp.at != 0 {
 		t.flags |= flagGivesUp
 	}
-	t.lost = uint8(min(c.lostLeases, isolateAfterLost))
-	if c.spawner != 0 {
+	if cold.spawner != 0 {
 		t.flags |= flagChild
 	}
-	if c.journal != nil {
+	if cold.journal != nil {
 		t.flags |= flagJournal
 	}
-	if c.journal != nil && !c.journal.valid() {
-		r.fail()
+
+	t.lost = uint8(min(cold.lostLeases, isolateAfterLost))
+	t.origin = cold.origin
+}
+
+// agreesWith reports whether the cold fields are valid, and consistent with the rest of the task.
+func (t *storedTask) agreesWith(cold *cold) bool {
+	if !cold.hasValidSteps() {
+		return false
 	}
-	canBeSuspended := c.journal != nil && (t.state == Scheduled || t.state == Blocked)
+
+	canBeSuspended := cold.journal != nil && (t.state == Scheduled || t.state == Blocked)
 	if t.reason.Suspended() && !canBeSuspended {
-		r.fail()
+		return false
 	}
-	if !validStepState(c.steps) {
-		r.fail()
+
+	canHoldKey := cold.ordered && t.state != DeadLetter
+	return t.flags&flagHoldsKey == 0 || canHoldKey
+}
+
+// hasValidSteps reports whether the journal, if there is one, and the step state are well formed.
+func (c *cold) hasValidSteps() bool {
+	if c.journal != nil && !c.journal.valid() {
+		return false
 	}
-	if held&holdsSingleton != 0 {
-		t.flags |= flagHoldsKey
-		if !c.ordered || t.state == DeadLetter {
-			r.fail()
-		}
-	}
-	t.origin = c.origin
-	return t, r.done()
+	return validStepState(c.steps)
 }
 
 // appendFinished encodes the history record of a task that is finishing, without its payload.
 func (m *Machine) appendFinished(
-	b []byte, r *record, q *queue, to State, worker string, result []byte,
+	b []byte, rec *record, queue *queue, to State, worker string, result []byte,
 ) []byte {
-	s := m.tasks.shape(r)
-	x := m.tasks.extra(r)
+	shape := m.tasks.shape(rec)
+	extra := m.tasks.extra(rec)
+
 	b = append(b,
 		recordVersion,
 		byte(to),
-		byte(x.reason),
-		s.priority,
-		x.deaths,
-		s.maxDeaths,
+		byte(extra.reason),
+		shape.priority,
+		extra.deaths,
+		shape.maxDeaths,
 	)
-	b = appendUint(b, uint64(r.id))
-	b = appendUint(b, uint64(q.number))
-	b = appendUint(b, q.history.next)
-	b = appendBytes(b, q.name)
-	b = appendBytes(b, m.kindOf(r))
-	b = appendUint(b, uint64(r.payloadLen))
-	b = appendInt(b, r.enqueued)
-	b = appendInt(b, x.started)
+
+	b = appendUint(b, uint64(rec.id))
+	b = appendUint(b, uint64(queue.number))
+	b = appendUint(b, queue.history.next)
+	b = appendBytes(b, queue.name)
+	b = appendBytes(b, m.kindOf(rec))
+	b = appendUint(b, uint64(rec.payloadLen))
+
+	b = appendInt(b, rec.enqueued)
+	b = appendInt(b, extra.started)
 	b = appendInt(b, m.now)
-	b = appendInt(b, x.expires)
-	b = appendUint(b, x.token)
-	b = appendUint(b, uint64(x.attempt))
-	b = appendUint(b, uint64(s.maxAttempts))
-	b = appendUint(b, uint64(x.failures))
-	b = appendUint(b, s.timeout)
+	b = appendInt(b, extra.expires)
+	b = appendUint(b, extra.token)
+
+	b = appendUint(b, uint64(extra.attempt))
+	b = appendUint(b, uint64(shape.maxAttempts))
+	b = appendUint(b, uint64(extra.failures))
+	b = appendUint(b, shape.timeout)
+
 	b = appendBytes(b, worker)
 	b = appendBytes(b, result)
-	return append(b, m.coldBytes(r)...)
+	return append(b, m.coldBytes(rec)...)
 }
 
 // DecodeFinished decodes a history record. The result does not alias b.
@@ -242,86 +288,96 @@ func DecodeFinished(b []byte) (Task, error) {
 	if r.byte() != recordVersion {
 		return Task{}, errCorrupt
 	}
-	var t Task
-	t.State = State(r.byteMax(byte(stateCount - 1)))
-	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
-	t.Priority = r.byteMax(priorities - 1)
-	t.WorkerDeaths = r.byte()
-	t.MaxWorkerDeaths = r.byte()
-	t.ID = ID(r.uint())
-	t.QueueNumber = r.uint32()
-	t.HistorySequence = r.uint()
-	t.Queue = strings.Clone(r.string())
-	t.Kind = strings.Clone(r.string())
-	t.PayloadLen = uint32(r.uintMax(maxPayload))
-	t.EnqueuedAt = r.int()
-	t.StartedAt = r.int()
-	t.FinishedAt = r.int()
-	t.ExpiresAt = r.int()
-	t.Token = r.uint()
-	t.Attempt = r.uint16()
-	t.MaxAttempts = r.uint16()
-	t.Failures = r.uint16()
-	t.Timeout = Duration(r.uintMax(maxTimeout)) * millisecond
-	t.Worker = strings.Clone(r.string())
-	t.Result = slices.Clone(r.bytes())
-	var c cold
-	c.read(&r)
-	if !t.State.Finished() || c.journal != nil && !c.journal.valid() || !validStepState(c.steps) {
+
+	var task Task
+	task.State = State(r.byteMax(byte(stateCount - 1)))
+	task.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
+	task.Priority = r.byteMax(priorities - 1)
+	task.WorkerDeaths = r.byte()
+	task.MaxWorkerDeaths = r.byte()
+
+	task.ID = ID(r.uint())
+	task.QueueNumber = r.uint32()
+	task.HistorySequence = r.uint()
+	task.Queue = strings.Clone(r.string())
+	task.Kind = strings.Clone(r.string())
+	task.PayloadLen = uint32(r.uintMax(maxPayload))
+
+	task.EnqueuedAt = r.int()
+	task.StartedAt = r.int()
+	task.FinishedAt = r.int()
+	task.ExpiresAt = r.int()
+	task.Token = r.uint()
+
+	task.Attempt = r.uint16()
+	task.MaxAttempts = r.uint16()
+	task.Failures = r.uint16()
+	task.Timeout = Duration(r.uintMax(maxTimeout)) * millisecond
+
+	task.Worker = strings.Clone(r.string())
+	task.Result = slices.Clone(r.bytes())
+
+	var cold cold
+	cold.read(&r)
+	if !task.State.Finished() || !cold.hasValidSteps() {
 		r.fail()
 	}
 	if err := r.done(); err != nil {
 		return Task{}, err
 	}
-	c.detach()
-	t.setCold(&c)
-	t.keepJournal(&c)
-	return t, nil
+
+	cold.detach()
+	task.setCold(&cold)
+	task.keepJournal(&cold)
+	return task, nil
 }
 
-func (t *Task) setCold(c *cold) {
-	t.UniqueKey = c.uniqueKey
-	t.UniqueWindow = c.uniqueWindow
-	t.FairKey = c.fairKey
-	t.Labels = c.labels
-	t.TraceContext = c.trace
-	t.Backoff = c.backoff
-	t.DependsOn = c.waits
-	t.RetryOf = c.retryOf
-	t.Errors = c.errors
-	t.Interruptions = c.interruptions
-	t.Progress = c.progress
-	t.SingletonKey = c.singleton
-	t.Ordered = c.ordered
-	t.StickyKey = c.sticky
-	t.Require = c.require
-	t.Schedule = c.tick.schedule
-	t.NominalTime = c.tick.nominal
-	t.OriginQueue = c.origin
-	t.LostLeases = c.lostLeases
-	t.Unreached = c.unreached
-	t.Parents = c.parents
-	t.OnParentFailure = c.onFailure
-	t.Workflow = c.workflow
-	t.Ref = c.ref
-	t.Batch = c.batch
-	t.CallbackOf = c.callbackOf
-	t.Callback = c.callback
-	t.SpawnedBy = c.spawner
-	t.Journal = c.journal.summary()
-	t.OnFailure = c.handler
-	t.Failure = c.failure
-	t.GiveUpAfter = c.giveUp.period
-	t.GiveUpAt = c.giveUp.at
-	t.Cost = c.cost
-	t.describeSteps(c)
+// setCold fills in the fields that come from a task's cold fields.
+func (t *Task) setCold(cold *cold) {
+	t.UniqueKey = cold.uniqueKey
+	t.UniqueWindow = cold.uniqueWindow
+	t.FairKey = cold.fairKey
+	t.Labels = cold.labels
+	t.TraceContext = cold.trace
+	t.Backoff = cold.backoff
+	t.DependsOn = cold.waits
+	t.RetryOf = cold.retryOf
+	t.Errors = cold.errors
+	t.Interruptions = cold.interruptions
+	t.Progress = cold.progress
+	t.SingletonKey = cold.singleton
+	t.Ordered = cold.ordered
+	t.StickyKey = cold.sticky
+	t.Require = cold.require
+	t.Schedule = cold.tick.schedule
+	t.NominalTime = cold.tick.nominal
+	t.OriginQueue = cold.origin
+	t.LostLeases = cold.lostLeases
+	t.Unreached = cold.unreached
+
+	t.Parents = cold.parents
+	t.OnParentFailure = cold.onFailure
+	t.Workflow = cold.workflow
+	t.Ref = cold.ref
+	t.Batch = cold.batch
+	t.CallbackOf = cold.callbackOf
+	t.Callback = cold.callback
+
+	t.SpawnedBy = cold.spawner
+	t.Journal = cold.journal.summary()
+	t.OnFailure = cold.handler
+	t.Failure = cold.failure
+	t.GiveUpAfter = cold.giveUp.period
+	t.GiveUpAt = cold.giveUp.at
+	t.Cost = cold.cost
+	t.describeSteps(cold)
 }
 
 // keepJournal copies the journal of a task that is decoded from a record.
-func (t *Task) keepJournal(c *cold) {
-	t.journal = slices.Clone(c.journal)
-	t.steps = slices.Clone(c.steps)
-	t.Unreceived = c.journal.unreceived()
+func (t *Task) keepJournal(cold *cold) {
+	t.journal = slices.Clone(cold.journal)
+	t.steps = slices.Clone(cold.steps)
+	t.Unreceived = cold.journal.unreceived()
 }
 
 // appendMeta encodes the meta record: the feature level, counters and pending work.
@@ -332,6 +388,7 @@ func (m *Machine) appendMeta(b []byte) []byte {
 		b = append(b, leveledMeta)
 		b = appendUint(b, uint64(m.level))
 	}
+
 	b = appendInt(b, m.now)
 	b = appendInt(b, m.front)
 	b = appendInt(b, m.back)
@@ -340,19 +397,23 @@ func (m *Machine) appendMeta(b []byte) []byte {
 	b = appendUint(b, m.lastSession)
 	b = appendUint(b, m.lastProducer)
 	b = appendUint(b, m.requests.first)
+
 	b = appendUint(b, uint64(len(m.purges)))
-	for _, n := range m.purges {
-		b = appendUint(b, uint64(n))
+	for _, queue := range m.purges {
+		b = appendUint(b, uint64(queue))
 	}
 	b = appendUint(b, uint64(len(m.cascades)))
-	for _, c := range m.cascades {
-		b = appendUint(b, uint64(c.parent))
-		b = appendBool(b, c.ok)
-		b = appendUint(b, uint64(c.below))
+	for _, cascade := range m.cascades {
+		b = appendUint(b, uint64(cascade.parent))
+		b = appendBool(b, cascade.ok)
+		b = appendUint(b, uint64(cascade.below))
 	}
+
 	return m.appendMetaTags(b)
 }
 
+// readMeta decodes the output of appendMeta. It returns ErrNewerLevel if the record's feature level
+// is not supported.
 func (m *Machine) readMeta(b []byte) error {
 	r := reader{b: b}
 	switch r.byte() {
@@ -368,6 +429,7 @@ func (m *Machine) readMeta(b []byte) error {
 	default:
 		return errCorrupt
 	}
+
 	m.now = r.int()
 	m.front = r.int()
 	m.back = r.int()
@@ -377,6 +439,7 @@ func (m *Machine) readMeta(b []byte) error {
 	m.lastProducer = r.uint()
 	m.requests.first = r.uint()
 	m.requests.saved = m.requests.first
+
 	for range r.count() {
 		m.purges = append(m.purges, r.uint32())
 	}
@@ -387,6 +450,7 @@ func (m *Machine) readMeta(b []byte) error {
 			below:  ID(r.uint()),
 		})
 	}
+
 	m.readMetaTags(&r)
 	return r.done()
 }
@@ -394,35 +458,39 @@ func (m *Machine) readMeta(b []byte) error {
 // taggedQueue is the version of a queue record that ends with tagged optional fields.
 const taggedQueue = 2
 
+// append encodes the record of a queue, which readQueue decodes.
 func (q *queue) append(b []byte) []byte {
 	tags := q.appendTags(nil)
 	version := byte(recordVersion)
 	if len(tags) > 0 {
 		version = taggedQueue
 	}
+
 	b = append(b, version)
 	b = append(b, byte(q.mode))
 	b = appendBytes(b, q.name)
 	b = q.settings.append(b)
-	for _, n := range q.totals() {
-		b = appendUint(b, *n)
+	for _, total := range q.totals() {
+		b = appendUint(b, *total)
 	}
 	b = appendUint(b, uint64(q.purgeMark))
 	b = appendUint(b, uint64(q.purgeCursor))
-	h := &q.history
-	b = appendUint(b, h.first)
-	b = appendUint(b, h.next)
-	b = appendUint(b, h.bytes)
-	b = appendUint(b, uint64(len(h.blocks)))
-	for _, k := range h.blocks {
-		b = appendUint(b, k.count)
-		b = appendUint(b, k.bytes)
-		b = appendInt(b, k.start)
-		b = appendInt(b, k.last)
+
+	history := &q.history
+	b = appendUint(b, history.first)
+	b = appendUint(b, history.next)
+	b = appendUint(b, history.bytes)
+	b = appendUint(b, uint64(len(history.blocks)))
+	for _, block := range history.blocks {
+		b = appendUint(b, block.count)
+		b = appendUint(b, block.bytes)
+		b = appendInt(b, block.start)
+		b = appendInt(b, block.last)
 	}
 	return append(b, tags...)
 }
 
+// totals lists the counters in the order of their encoding.
 func (q *queue) totals() []*uint64 {
 	return []*uint64{
 		&q.enqueued,
@@ -440,35 +508,38 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 	if version != recordVersion && version != taggedQueue {
 		return nil, errCorrupt
 	}
-	q := &queue{
+
+	queue := &queue{
 		number: number,
 		mode:   QueueMode(r.byteMax(byte(queueModeCount - 1))),
 		name:   strings.Clone(r.string()),
 	}
-	q.settings.read(&r)
-	for _, n := range q.totals() {
-		*n = r.uint()
+	queue.settings.read(&r)
+	for _, total := range queue.totals() {
+		*total = r.uint()
 	}
-	q.purgeMark = ID(r.uint())
-	q.purgeCursor = ID(r.uint())
-	h := &q.history
-	h.first = r.uint()
-	h.next = r.uint()
-	h.bytes = r.uint()
+	queue.purgeMark = ID(r.uint())
+	queue.purgeCursor = ID(r.uint())
+
+	history := &queue.history
+	history.first = r.uint()
+	history.next = r.uint()
+	history.bytes = r.uint()
 	for range r.count() {
-		h.blocks = append(h.blocks, historyBlock{
+		history.blocks = append(history.blocks, historyBlock{
 			count: r.uint(),
 			bytes: r.uint(),
 			start: r.int(),
 			last:  r.int(),
 		})
 	}
+
 	if version == taggedQueue {
-		r.tail(q)
-		q.settings.FairWeights = cloneWeights(q.settings.FairWeights)
-		q.settings.DeadLetterQueue = strings.Clone(q.settings.DeadLetterQueue)
+		r.tail(queue)
+		queue.settings.FairWeights = cloneWeights(queue.settings.FairWeights)
+		queue.settings.DeadLetterQueue = strings.Clone(queue.settings.DeadLetterQueue)
 	}
-	return q, r.done()
+	return queue, r.done()
 }
 
 const (
@@ -485,9 +556,10 @@ const (
 	renewerSession = 5
 )
 
+// append encodes the record of a session, which readSession decodes.
 func (s *session) append(b []byte) []byte {
 	version := byte(recordVersion)
-	needsPatterns := func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }
+	needsPatterns := func(served servedQueue) bool { return served.wild || served.maxRunning > 0 }
 	switch {
 	case s.renewer != "":
 		version = renewerSession
@@ -498,27 +570,30 @@ func (s *session) append(b []byte) []byte {
 	case s.draining:
 		version = drainingSession
 	}
+
 	b = append(b, version)
 	b = appendBytes(b, s.worker)
 	b = appendBytes(b, s.pool)
 	b = appendInt(b, s.openedAt)
 	b = appendInt(b, s.silent)
+
 	b = appendUint(b, uint64(len(s.queues)))
-	for _, q := range s.queues {
-		b = appendBytes(b, q.name)
-		b = appendInt(b, q.weight)
-		b = appendInt(b, q.current)
+	for _, served := range s.queues {
+		b = appendBytes(b, served.name)
+		b = appendInt(b, served.weight)
+		b = appendInt(b, served.current)
 	}
 	b = appendUint(b, uint64(len(s.kinds)))
-	for _, k := range s.kinds {
-		b = appendBytes(b, k)
+	for _, kind := range s.kinds {
+		b = appendBytes(b, kind)
 	}
 	b = appendLabels(b, s.labels)
+
 	if version >= patternSession {
-		for _, q := range s.queues {
-			b = append(b, byte(b2i(q.wild)))
-			b = appendUint(b, uint64(q.maxRunning))
-			b = appendUint(b, uint64(q.last))
+		for _, served := range s.queues {
+			b = append(b, byte(b2i(served.wild)))
+			b = appendUint(b, uint64(served.maxRunning))
+			b = appendUint(b, uint64(served.last))
 		}
 		b = append(b, byte(b2i(s.draining)))
 	}
@@ -539,7 +614,8 @@ func readSession(id uint64, b []byte) (*session, error) {
 	if version < recordVersion || version > renewerSession {
 		return nil, errCorrupt
 	}
-	s := &session{
+
+	session := &session{
 		id:       id,
 		worker:   strings.Clone(r.string()),
 		pool:     strings.Clone(r.string()),
@@ -547,52 +623,56 @@ func readSession(id uint64, b []byte) (*session, error) {
 		silent:   r.int(),
 		draining: version == drainingSession,
 	}
+
 	for range r.count() {
-		s.queues = append(s.queues, servedQueue{
+		session.queues = append(session.queues, servedQueue{
 			name:    strings.Clone(r.string()),
 			weight:  r.int(),
 			current: r.int(),
 		})
 	}
 	for range r.count() {
-		s.kinds = append(s.kinds, strings.Clone(r.string()))
+		session.kinds = append(session.kinds, strings.Clone(r.string()))
 	}
-	s.labels = cloneLabels(r.labels())
+	session.labels = cloneLabels(r.labels())
+
 	if version >= patternSession {
-		for i := range s.queues {
-			q := &s.queues[i]
-			q.wild = r.bool()
-			q.maxRunning = uint32(r.uint16())
-			q.last = r.uint32()
+		for i := range session.queues {
+			served := &session.queues[i]
+			served.wild = r.bool()
+			served.maxRunning = uint32(r.uint16())
+			served.last = r.uint32()
 		}
-		s.draining = r.bool()
+		session.draining = r.bool()
 	}
 	if version >= termsSession {
-		s.ttl = r.int()
-		s.local = r.bool()
-		s.started = r.tokens()
+		session.ttl = r.int()
+		session.local = r.bool()
+		session.started = r.tokens()
 	}
 	if version >= renewerSession {
-		s.renewer = strings.Clone(r.string())
+		session.renewer = strings.Clone(r.string())
 	}
-	return s, r.done()
+	return session, r.done()
 }
 
+// append encodes the record of a producer, with its recorded responses by ascending sequence.
 func (p *producer) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = appendBytes(b, p.name)
 	b = appendInt(b, p.lastUsed)
 	b = appendUint(b, p.floor)
-	n := 0
-	for _, seq := range sortedKeys(p.responses) {
-		n += len(p.responses[seq])
+
+	count := 0
+	for _, sequence := range sortedKeys(p.responses) {
+		count += len(p.responses[sequence])
 	}
-	b = appendUint(b, uint64(n))
-	for _, seq := range sortedKeys(p.responses) {
-		for _, a := range p.responses[seq] {
-			b = appendUint(b, seq)
-			b = appendUint(b, uint64(a.part))
-			b = appendBytes(b, a.items)
+	b = appendUint(b, uint64(count))
+	for _, sequence := range sortedKeys(p.responses) {
+		for _, response := range p.responses[sequence] {
+			b = appendUint(b, sequence)
+			b = appendUint(b, uint64(response.part))
+			b = appendBytes(b, response.items)
 		}
 	}
 	return appendOwner(b, p.owner)
@@ -603,29 +683,33 @@ func readProducer(id uint64, b []byte) (*producer, error) {
 	if r.byte() != recordVersion {
 		return nil, errCorrupt
 	}
-	p := &producer{
+
+	producer := &producer{
 		id:        id,
 		name:      strings.Clone(r.string()),
 		lastUsed:  r.int(),
 		floor:     r.uint(),
 		responses: map[uint64][]response{},
 	}
+
 	for range r.count() {
-		seq := r.uint()
-		a := response{
+		sequence := r.uint()
+		recorded := response{
 			part:  r.uint32(),
 			items: slices.Clone(r.bytes()),
 		}
-		if _, err := readItems(a.items); err != nil {
+		if _, err := readItems(recorded.items); err != nil {
 			return nil, err
 		}
-		p.responses[seq] = append(p.responses[seq], a)
-		p.bytes += len(a.items)
+		producer.responses[sequence] = append(producer.responses[sequence], recorded)
+		producer.bytes += len(recorded.items)
 	}
-	p.owner = strings.Clone(r.owner())
-	return p, r.done()
+
+	producer.owner = strings.Clone(r.owner())
+	return producer, r.done()
 }
 
+// append encodes the recorded response to a request ID.
 func (e *requestEntry) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = appendBytes(b, e.id)
@@ -639,18 +723,20 @@ func readRequest(b []byte) (requestEntry, error) {
 	if r.byte() != recordVersion {
 		return requestEntry{}, errCorrupt
 	}
-	e := requestEntry{
+
+	entry := requestEntry{
 		id:    strings.Clone(r.string()),
 		at:    r.int(),
 		code:  Code(r.byteMax(byte(codeCount - 1))),
 		items: slices.Clone(r.bytes()),
 	}
-	if _, err := readItems(e.items); err != nil {
+	if _, err := readItems(entry.items); err != nil {
 		return requestEntry{}, err
 	}
-	return e, r.done()
+	return entry, r.done()
 }
 
+// append encodes the record of a unique window.
 func (e *uniqueEntry) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = appendUint(b, uint64(e.holder))
@@ -659,62 +745,64 @@ func (e *uniqueEntry) append(b []byte) []byte {
 
 // readUnique decodes the record of a unique window. Keys are hashed, so while quotas exist the
 // record ends with the name of its queue.
-func readUnique(b []byte) (e uniqueEntry, queue string, err error) {
+func readUnique(b []byte) (entry uniqueEntry, queue string, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
 		return uniqueEntry{}, "", errCorrupt
 	}
-	e = uniqueEntry{
+	entry = uniqueEntry{
 		holder: ID(r.uint()),
 		until:  r.int(),
 	}
 	queue = r.owner()
-	return e, queue, r.done()
+	return entry, queue, r.done()
 }
 
 // DecodeTask decodes the record of a live task, for tools that read a state file without building a
 // machine. The result does not alias b.
 func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, error) {
-	s, err := readTask(b)
+	stored, err := readTask(b)
 	if err != nil {
 		return Task{}, err
 	}
-	t := Task{
+
+	task := Task{
 		ID:              id,
-		Queue:           queueName(s.queue),
-		QueueNumber:     s.queue,
-		Kind:            strings.Clone(s.kindName),
-		State:           s.state,
-		Reason:          s.reason,
-		Priority:        s.priority,
-		PayloadLen:      s.payloadLen,
-		PayloadOnDisk:   s.payloadLen > 0,
-		Attempt:         s.attempt,
-		MaxAttempts:     s.maxAttempts,
-		Failures:        s.failures,
-		WorkerDeaths:    s.deaths,
-		MaxWorkerDeaths: s.maxDeaths,
-		Timeout:         Duration(s.timeout) * millisecond,
-		EnqueuedAt:      s.enqueued,
-		ExpiresAt:       s.expires,
-		StartedAt:       s.started,
-		Token:           s.token,
+		Queue:           queueName(stored.queue),
+		QueueNumber:     stored.queue,
+		Kind:            strings.Clone(stored.kindName),
+		State:           stored.state,
+		Reason:          stored.reason,
+		Priority:        stored.priority,
+		PayloadLen:      stored.payloadLen,
+		PayloadOnDisk:   stored.payloadLen > 0,
+		Attempt:         stored.attempt,
+		MaxAttempts:     stored.maxAttempts,
+		Failures:        stored.failures,
+		WorkerDeaths:    stored.deaths,
+		MaxWorkerDeaths: stored.maxDeaths,
+		Timeout:         Duration(stored.timeout) * millisecond,
+		EnqueuedAt:      stored.enqueued,
+		ExpiresAt:       stored.expires,
+		StartedAt:       stored.started,
+		Token:           stored.token,
 	}
-	if s.state == Running {
-		t.Session = s.session
+	if stored.state == Running {
+		task.Session = stored.session
 	}
-	var c cold
-	c.read(&reader{b: s.cold})
-	c.detach()
-	t.setCold(&c)
-	t.keepJournal(&c)
-	t.setTimes(s.state, s.at)
-	return t, nil
+
+	var cold cold
+	cold.read(&reader{b: stored.cold})
+	cold.detach()
+	task.setCold(&cold)
+	task.keepJournal(&cold)
+	task.setTimes(stored.state, stored.at)
+	return task, nil
 }
 
-// setTimes copies extra.at to the field that it represents in state s.
-func (t *Task) setTimes(s State, at Time) {
-	switch s {
+// setTimes copies extra.at to the field that it represents in the given state.
+func (t *Task) setTimes(state State, at Time) {
+	switch state {
 	case Scheduled, Blocked:
 		t.RunAt = at
 	case Running:
@@ -728,35 +816,37 @@ func (t *Task) setTimes(s State, at Time) {
 // a state file without building a machine. Live, OldestAt and Bytes are derived from the tasks and
 // are not set.
 func DecodeQueue(number uint32, b []byte) (Queue, error) {
-	q, err := readQueue(number, b)
+	queue, err := readQueue(number, b)
 	if err != nil {
 		return Queue{}, err
 	}
-	h := &q.history
+
+	history := &queue.history
 	return Queue{
-		Number:       q.number,
-		Name:         q.name,
-		Mode:         q.mode,
-		Settings:     q.settings,
-		Enqueued:     q.enqueued,
-		Completed:    q.completed,
-		Cancelled:    q.cancelled,
-		Deleted:      q.deleted,
-		DeadLettered: q.deadLettered,
-		Failures:     q.failures,
-		History:      HistoryRange{First: h.first, Next: h.next, Bytes: h.bytes},
+		Number:       queue.number,
+		Name:         queue.name,
+		Mode:         queue.mode,
+		Settings:     queue.settings,
+		Enqueued:     queue.enqueued,
+		Completed:    queue.completed,
+		Cancelled:    queue.cancelled,
+		Deleted:      queue.deleted,
+		DeadLettered: queue.deadLettered,
+		Failures:     queue.failures,
+		History:      HistoryRange{First: history.first, Next: history.next, Bytes: history.bytes},
 	}, nil
 }
 
 // DecodeWorker returns the worker name in a session's record.
-func DecodeWorker(session uint64, b []byte) (string, error) {
-	s, err := readSession(session, b)
+func DecodeWorker(id uint64, b []byte) (string, error) {
+	session, err := readSession(id, b)
 	if err != nil {
 		return "", err
 	}
-	return s.worker, nil
+	return session.worker, nil
 }
 
+// appendTags encodes the optional fields of a queue's record: its settings, and then its state.
 func (q *queue) appendTags(b []byte) []byte {
 	b = q.settings.appendTags(b)
 	if q.turns != 0 {
@@ -775,6 +865,7 @@ func (q *queue) appendTags(b []byte) []byte {
 		b = append(b, tagKeysUntil)
 		b = appendInt(b, q.keysUntil)
 	}
+
 	b = q.history.appendCorrections(b)
 	b = q.breakers.appendTag(b)
 	b = q.streak.appendTag(b)

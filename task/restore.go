@@ -9,12 +9,23 @@ import (
 	"strings"
 )
 
+// A restore replaces a cluster's state with that of a backup:
+//
+//  1. PrepareRestore changes the backup's state, so that it begins a new Timeline and is suspended.
+//  2. In an online restore, every member receives the resulting state file, and InstallImage makes
+//     them switch to it. The cluster keeps its own tokens and audit log (Kept).
+//  3. ResumeCluster ends the Suspension.
+//
+// A log entry names the timeline in which it was proposed, so an entry from before the restore is
+// never applied to the restored state (checkTimeline).
+
 // Timeline is a period of a cluster's history. The first begins with the cluster, and each restore
 // begins a new one. Entries of the parent timeline after the restore point are not part of the new
 // timeline.
 type Timeline struct {
 	ID     uint64 // 0 for the first timeline; later ones are greater
 	Parent uint64 // timeline that it forked from
+
 	// Index is the last entry that it inherits from the parent, and Time is the state time after that
 	// entry.
 	Index uint64
@@ -27,16 +38,22 @@ func (m *Machine) Timeline() Timeline { return m.timeline }
 // Restoration holds the parameters of PrepareRestore.
 type Restoration struct {
 	Now Time // wall clock time; the state time is raised to it
+
 	// Index is the last log entry that the state includes.
 	Index uint64
+
 	// Timeline is the ID of the new timeline, which must exceed all earlier ones.
 	Timeline uint64
-	// Level is the minimum feature level of the restored state, which is always at least LevelFeatures.
+
+	// Level is the minimum feature level of the restored state, which is always at least
+	// LevelFeatures.
 	Level uint32
+
 	// Counters are the minimum counters of the restored state, derived from the state that it
 	// replaces, if any.
 	Counters Counters
-	Why      string // reason for the suspension; at most 1 KiB
+
+	Why string // reason for the suspension; at most 1 KiB
 }
 
 // timelineImports is the shift that gives each timeline its own range of import counts, so that an
@@ -54,28 +71,41 @@ const timelineImports = 32
 //   - The cluster is suspended.
 //
 // It returns ErrNewerLevel if this version does not support the feature level.
-func (m *Machine) PrepareRestore(r Restoration) error {
-	level := max(m.level, r.Level, LevelFeatures)
+func (m *Machine) PrepareRestore(params Restoration) error {
+	level := max(m.level, params.Level, LevelFeatures)
 	if err := m.admitLevel(level); err != nil {
 		return err
 	}
-	m.timeline = Timeline{ID: max(r.Timeline, m.timeline.ID+1), Parent: m.timeline.ID, Index: r.Index, Time: m.now}
-	m.now, m.jump = max(m.now, r.Now), 0
+
+	m.timeline = Timeline{
+		ID:     max(params.Timeline, m.timeline.ID+1),
+		Parent: m.timeline.ID,
+		Index:  params.Index,
+		Time:   m.now,
+	}
+	m.now = max(m.now, params.Now)
+	m.jump = 0
 	m.stepWakes()
-	(&RaiseFeatureLevel{Level: level}).apply(m)
-	m.raiseCounters(r.Counters, r.Now)
+	raise := RaiseFeatureLevel{Level: level}
+	raise.apply(m)
+
+	m.raiseCounters(params.Counters, params.Now)
 	m.imports.count = m.timeline.ID << timelineImports
 	m.dirty.markID(KindImport, 0)
-	for _, p := range m.producers { // map order does not matter, because all are dropped
-		m.dropProducer(p)
+
+	for _, producer := range m.producers { // map order does not matter, because all are dropped
+		m.dropProducer(producer)
 	}
 	for _, id := range m.sessions.ids() {
-		s, _ := m.sessions.get(id)
-		m.endSession(s, nil)
+		session, _ := m.sessions.get(id)
+		m.endSession(session, nil /* started */)
 	}
+
 	m.forgetArchived()
-	m.suspend(m.now, r.Why)
+	m.suspend(m.now, params.Why)
 	m.markRestore()
+
+	// The machine is not part of a cluster yet, so nobody acts on the effects.
 	m.clearAnnounced()
 	m.effects = Effects{}
 	return nil
@@ -92,6 +122,7 @@ type InstallImage struct {
 	SHA256   [32]byte // of the file
 	Timeline uint64   // timeline that the file begins
 	Term     uint64   // term of the leader that distributed the file
+
 	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file, instead of
 	// replacing those in the file. See Machine.Adopts.
 	Adopt Adoption
@@ -123,21 +154,27 @@ func (c *InstallImage) apply(m *Machine) Result {
 // quotas and the audit log. Restoring old tokens could revive revoked ones or lock users out.
 func (m *Machine) Kept() []Record {
 	var kept []Record
-	for key, d := range m.documents.byKey {
-		if IsKept(KindDocument, key[:]) || d.Space == SpaceQuota && m.level >= LevelRestoreKeepsQuotas {
-			kept = append(kept, Record{Kind: KindDocument, Key: bytes.Clone(key[:]), Value: d.append(nil)})
+	for key, document := range m.documents.byKey {
+		isKeptQuota := document.Space == SpaceQuota && m.level >= LevelRestoreKeepsQuotas
+		if IsKept(KindDocument, key[:]) || isKeptQuota {
+			kept = append(kept, Record{
+				Kind:  KindDocument,
+				Key:   bytes.Clone(key[:]),
+				Value: document.append(nil),
+			})
 		}
 	}
 	slices.SortFunc(kept, compareRecords)
-	kept = m.audit.appendKept(kept, true)
+
+	kept = m.audit.appendKept(kept, true /* all */)
 	return m.audit.appendFrom(kept, 0)
 }
 
 // IsKept reports whether a restore removes a record from the backup, because only the cluster's own
 // records of that type are valid.
-func IsKept(k Kind, key []byte) bool {
-	if k != KindDocument || len(key) == 0 {
-		return k == KindAudit
+func IsKept(kind Kind, key []byte) bool {
+	if kind != KindDocument || len(key) == 0 {
+		return kind == KindAudit
 	}
 	space := DocumentSpace(key[0])
 	return space == SpaceToken || space == SpaceSetting
@@ -145,10 +182,10 @@ func IsKept(k Kind, key []byte) bool {
 
 // Installs reports whether a log entry contains an InstallImage.
 func Installs(entry []byte) bool {
-	_, cs, err := readEntry(entry, nil)
-	return err == nil && slices.ContainsFunc(cs, func(c Command) bool {
-		_, is := Inner(c).(*InstallImage)
-		return is
+	_, commands, err := readEntry(entry, nil)
+	return err == nil && slices.ContainsFunc(commands, func(cmd Command) bool {
+		_, ok := Inner(cmd).(*InstallImage)
+		return ok
 	})
 }
 
@@ -167,7 +204,7 @@ const (
 	tagExpiry
 )
 
-// appendMetaTags encodes the optional fields.
+// appendMetaTags encodes the optional fields of the meta record.
 func (m *Machine) appendMetaTags(b []byte) []byte {
 	if at := m.requests.evictedUntil; at != 0 {
 		b = append(b, tagRequestsEvicted)
@@ -177,13 +214,15 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = append(b, tagAbandoned)
 		b = appendIDs(b, m.abandoned)
 	}
-	if t := m.timeline; t.ID != 0 {
+
+	if timeline := m.timeline; timeline.ID != 0 {
 		b = append(b, tagTimeline)
-		b = appendUint(b, t.ID)
-		b = appendUint(b, t.Parent)
-		b = appendUint(b, t.Index)
-		b = appendInt(b, t.Time)
+		b = appendUint(b, timeline.ID)
+		b = appendUint(b, timeline.Parent)
+		b = appendUint(b, timeline.Index)
+		b = appendInt(b, timeline.Time)
 	}
+
 	if m.jump != 0 {
 		b = append(b, tagJump)
 		b = appendInt(b, m.jump)
@@ -192,16 +231,18 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = append(b, tagRewindFloor)
 		b = appendInt(b, floor)
 	}
+
 	if m.firstID != 0 {
 		b = append(b, tagFirstID)
 		b = appendUint(b, uint64(m.firstID))
 	}
-	if p := m.lastMark; p.Mark != 0 {
+	if mark := m.lastMark; mark.Mark != 0 {
 		b = append(b, tagLastMark)
-		b = appendUint(b, p.Index)
-		b = appendUint(b, uint64(p.Ordinal))
-		b = appendInt(b, p.Mark)
+		b = appendUint(b, mark.Index)
+		b = appendUint(b, uint64(mark.Ordinal))
+		b = appendInt(b, mark.Mark)
 	}
+
 	if m.expiry != (deadLetterExpiry{}) {
 		b = append(b, tagExpiry)
 		b = m.expiry.append(b)
@@ -210,6 +251,7 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = append(b, tagTimeRewind)
 		b = m.timeRewind.append(b)
 	}
+
 	if m.suspended() {
 		b = append(b, tagSuspension)
 		b = appendInt(b, m.suspension.Since)
@@ -218,6 +260,7 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	return b
 }
 
+// readMetaTags decodes the output of appendMetaTags.
 func (m *Machine) readMetaTags(r *reader) {
 	for len(r.b) > 0 {
 		switch r.byte() {
@@ -273,7 +316,9 @@ var (
 	// ErrRestored refuses an entry that was proposed before a restore but follows it in the log. Its
 	// IDs could refer to other records in the restored state. Every member refuses the entry without
 	// changes and continues with the next.
-	ErrRestored = errors.New("the cluster was restored before this request was applied: check the current state before retrying")
+	ErrRestored = errors.New(
+		"the cluster was restored before this request was applied: check the current state before retrying")
+
 	// ErrMissedRestore refuses an entry from a timeline that this state has not reached. Later
 	// entries must not be applied either.
 	ErrMissedRestore = errors.New("the state predates a restore that the log has already passed")
@@ -283,14 +328,15 @@ var (
 // includes only committed entries, so the restore that began an entry's timeline always precedes
 // the entry in the log. A member that has applied the log is therefore never in an earlier
 // timeline.
-func (m *Machine) checkTimeline(h Header) error {
+func (m *Machine) checkTimeline(header Header) error {
 	switch {
-	case h.Timeline == AnyTimeline || h.Timeline == m.timeline.ID:
+	case header.Timeline == AnyTimeline || header.Timeline == m.timeline.ID:
 		return nil
-	case h.Timeline < m.timeline.ID:
+	case header.Timeline < m.timeline.ID:
 		return ErrRestored
 	}
-	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d", ErrMissedRestore, h.Timeline, m.timeline.ID)
+	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d",
+		ErrMissedRestore, header.Timeline, m.timeline.ID)
 }
 
 // Adoption identifies the last record in the audit log of a backup. The zero value means that
@@ -306,10 +352,18 @@ type Adoption struct {
 // cluster keeps its own tokens, which are more recent than the backup's.
 func (m *Machine) Adopts(backup *Machine) Adoption {
 	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
-	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
-	if m.level < levelAdoption || last.Sequence == 0 || m.timeline.ID != 0 || m.audit.first > 1 || inUse {
+	if m.level < levelAdoption || last.Sequence == 0 {
 		return Adoption{}
 	}
+
+	restored := m.timeline.ID != 0
+	trimmedAudit := m.audit.first > 1
+	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
+	if restored || trimmedAudit || inUse {
+		return Adoption{}
+	}
+
+	// The cluster shares history with the backup if it has the backup's oldest audit record.
 	oldest := backup.Audit(0, 1)[0]
 	if own := m.Audit(oldest.Sequence-1, 1); len(own) > 0 && own[0].Hash == oldest.Hash {
 		return Adoption{}
@@ -319,8 +373,8 @@ func (m *Machine) Adopts(backup *Machine) Adoption {
 
 // TokenRecords returns the number of named tokens and OIDC grants.
 func (m *Machine) TokenRecords() int {
-	if s := m.documents.spaces[SpaceToken]; s != nil {
-		return len(s.sorted)
+	if space := m.documents.spaces[SpaceToken]; space != nil {
+		return len(space.sorted)
 	}
 	return 0
 }
@@ -328,13 +382,18 @@ func (m *Machine) TokenRecords() int {
 // KeptAfter is like Kept, but for an adoption. The returned records are added to those of the
 // backup: a document replaces the backup's document of the same name, and the audit records are
 // renumbered and rehashed to continue the backup's chain.
-func (m *Machine) KeptAfter(a Adoption) []Record {
+func (m *Machine) KeptAfter(adoption Adoption) []Record {
 	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
-	for _, r := range m.Audit(0, len(m.audit.entries)) {
-		r.Sequence = a.Sequence + 1
-		value := r.append(nil, a.Hash)
-		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(r.Sequence), Value: r.appendScope(value)})
-		a = Adoption{r.Sequence, sha256.Sum256(value)}
+
+	sequence := adoption.Sequence
+	previousHash := adoption.Hash
+	for _, record := range m.Audit(0, len(m.audit.entries)) {
+		sequence++
+		record.Sequence = sequence
+		value := record.append(nil, previousHash)
+		previousHash = sha256.Sum256(value) // a record's hash omits its scope
+		value = record.appendScope(value)
+		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(sequence), Value: value})
 	}
 	return kept
 }
@@ -382,7 +441,10 @@ func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.suspen
 func (m *Machine) suspended() bool { return m.suspension.Since != 0 }
 
 func (m *Machine) suspend(since Time, why string) {
-	m.suspension = Suspension{Since: max(since, 1), Why: strings.Clone(cut(why, maxSuspendedWhy))}
+	m.suspension = Suspension{
+		Since: max(since, 1), // 0 would mean that the cluster is not suspended
+		Why:   strings.Clone(cut(why, maxSuspendedWhy)),
+	}
 }
 
 func (*ResumeCluster) opcode() opcode         { return opResumeCluster }
@@ -397,12 +459,13 @@ func (*ResumeCluster) apply(m *Machine) Result {
 	if !m.suspended() {
 		return Result{Items: []Item{{}}}
 	}
+
 	m.suspension = Suspension{}
-	for q := range m.allQueues() {
-		if q.live[Pending] > 0 {
-			m.announce(q)
+	for queue := range m.allQueues() {
+		if queue.live[Pending] > 0 {
+			m.announce(queue)
 		}
-		m.retain(q)
+		m.retain(queue)
 	}
 	return Result{Items: []Item{{Other: 1}}}
 }

@@ -1,5 +1,9 @@
 package task
 
+// The slab holds the live tasks. A backlog can have millions, so a task is split into a record, a
+// shape that it shares with similar tasks, and an extra that most waiting tasks do not need. doc.go
+// describes these parts, and cold.go has the rare fields.
+
 // record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
@@ -38,17 +42,24 @@ type extra struct {
 	// at depends on the state. It is the run time of a scheduled task, the end of a pending task's
 	// reservation, the deadline of a running task, or when a dead letter died. It is 0 if there is no
 	// such time.
-	at       Time
-	expires  Time   // when it expires unless it has started, or 0
-	ready    Time   // when it last became pending, ignoring requeued leases; 0 means its enqueue time; see also basisReady
-	started  Time   // when its last lease was granted
-	token    uint64 // of its last lease
-	timer    uint32 // position in the timer heap, from 1; 0 if it has no timer
-	running  uint32 // position in its queue's runningIndex, if it is running
+	at Time
+
+	// expires is when the task expires unless it has started, or 0.
+	expires Time
+
+	// ready is when the task last became pending, ignoring requeued leases. 0 means its enqueue time.
+	// See also basisReady.
+	ready Time
+
+	started Time   // when its last lease was granted
+	token   uint64 // of its last lease
+	timer   uint32 // position in the timer heap, from 1; 0 if it has no timer
+	running uint32 // position in its queue's runningIndex, if it is running
+
 	attempt  uint16
 	failures uint16
 	deaths   uint8
-	lost     uint8 // cold.lostLeases up to isolateAfterLost, copied so that dispatch decodes nothing
+	lost     uint8 // cold.lostLeases up to isolateAfterLost, so that dispatch decodes nothing
 	reason   Reason
 	basis    runBasis // of the run time
 }
@@ -62,6 +73,7 @@ type slab struct {
 	extras pool[extra, *extra]
 	shapes interner[shape]
 	cold   coldUsage
+
 	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys
 	// that its tasks hold.
 	shared queueBytes
@@ -74,93 +86,99 @@ func newSlab() slab {
 }
 
 // shape returns a task's shape, which must not be modified.
-func (s *slab) shape(r *record) *shape { return s.shapes.at(r.shape) }
+func (s *slab) shape(rec *record) *shape { return s.shapes.at(rec.shape) }
 
 // setShape sets or replaces a task's shape.
-func (s *slab) setShape(r *record, to shape) {
-	was := r.shape
-	s.cold.add(s.shape(r).queue, r.cold, -1)
-	s.cold.add(to.queue, r.cold, +1)
-	if r.flags&flagUnique != 0 {
-		s.shared.add(s.shape(r).queue, -uniqueFootprint)
+func (s *slab) setShape(rec *record, to shape) {
+	previous := rec.shape
+
+	// The task's memory is charged to the queue in its shape, which may be changing.
+	s.cold.add(s.shape(rec).queue, rec.cold, -1)
+	s.cold.add(to.queue, rec.cold, +1)
+	if rec.flags&flagUnique != 0 {
+		s.shared.add(s.shape(rec).queue, -uniqueFootprint)
 		s.shared.add(to.queue, uniqueFootprint)
 	}
-	r.shape = s.shapes.acquire(to)
-	s.countShape(r.shape, +1)
-	if was != 0 {
-		s.countShape(was, -1)
-		s.shapes.release(was)
+
+	rec.shape = s.shapes.acquire(to)
+	s.countShape(rec.shape, +1)
+	if previous != 0 {
+		s.countShape(previous, -1)
+		s.shapes.release(previous)
 	}
 }
 
 // countShape adds (sign +1) or subtracts (sign -1) the memory of a shape if only one task has it.
 func (s *slab) countShape(number uint32, sign int) {
-	if h := s.shapes.held.at(number); h.refs == 1 {
-		s.shared.add(h.value.queue, sign*h.value.footprint())
+	if interned := s.shapes.held.at(number); interned.refs == 1 {
+		s.shared.add(interned.value.queue, sign*interned.value.footprint())
 	}
 }
 
 // setUnique records whether a task holds its unique key.
-func (s *slab) setUnique(r *record, holds bool) {
-	if held := r.flags&flagUnique != 0; held != holds {
-		r.flags ^= flagUnique
-		s.shared.add(s.shape(r).queue, (b2i(holds)-b2i(held))*uniqueFootprint)
+func (s *slab) setUnique(rec *record, holds bool) {
+	if held := rec.flags&flagUnique != 0; held != holds {
+		rec.flags ^= flagUnique
+		s.shared.add(s.shape(rec).queue, (b2i(holds)-b2i(held))*uniqueFootprint)
 	}
 }
 
 // reshape gives a task a copy of its shape, modified by change.
-func (s *slab) reshape(r *record, change func(s *shape)) {
-	to := *s.shape(r)
+func (s *slab) reshape(rec *record, change func(s *shape)) {
+	to := *s.shape(rec)
 	change(&to)
-	s.setShape(r, to)
+	s.setShape(rec, to)
 }
 
 // extra returns a task's extra for reading. Tasks without one share a zero value.
-func (s *slab) extra(r *record) *extra { return s.extras.at(r.extra) }
+func (s *slab) extra(rec *record) *extra { return s.extras.at(rec.extra) }
 
 // extend returns a task's extra for writing, allocating it if necessary. The task keeps the extra
 // until the task leaves memory.
-func (s *slab) extend(r *record) *extra {
-	if r.extra == 0 {
-		r.extra, _ = s.extras.alloc()
+func (s *slab) extend(rec *record) *extra {
+	if rec.extra == 0 {
+		rec.extra, _ = s.extras.alloc()
 	}
-	return s.extras.at(r.extra)
+	return s.extras.at(rec.extra)
 }
 
 // setAt sets extra.at. It does not allocate an extra to store 0.
-func (s *slab) setAt(r *record, at Time) {
-	if at != 0 || r.extra != 0 {
-		s.extend(r).at = at
+func (s *slab) setAt(rec *record, at Time) {
+	if at != 0 || rec.extra != 0 {
+		s.extend(rec).at = at
 	}
 }
 
 // setExtra replaces a task's extra.
-func (s *slab) setExtra(r *record, x extra) {
-	if x != (extra{}) || r.extra != 0 {
-		*s.extend(r) = x
+func (s *slab) setExtra(rec *record, x extra) {
+	if x != (extra{}) || rec.extra != 0 {
+		*s.extend(rec) = x
 	}
 }
 
 // release frees a task's record and extra, and releases its shape.
-func (s *slab) release(i slot) {
-	r := s.at(i)
-	s.cold.add(s.shape(r).queue, r.cold, -1)
-	s.countShape(r.shape, -1)
-	s.shapes.release(r.shape)
-	if r.extra != 0 {
-		s.extras.release(r.extra)
+func (s *slab) release(slot slot) {
+	rec := s.at(slot)
+	s.cold.add(s.shape(rec).queue, rec.cold, -1)
+	s.countShape(rec.shape, -1)
+	s.shapes.release(rec.shape)
+
+	if rec.extra != 0 {
+		s.extras.release(rec.extra)
 	}
-	s.pool.release(i)
+	s.pool.release(slot)
 }
 
 // queueOf returns the queue that a task is in.
-func (m *Machine) queueOf(r *record) *queue { return m.queues[m.tasks.shape(r).queue] }
+func (m *Machine) queueOf(rec *record) *queue { return m.queues[m.tasks.shape(rec).queue] }
 
 // kindOf returns the name of a task's kind.
-func (m *Machine) kindOf(r *record) string { return *m.kinds.at(m.tasks.shape(r).kind) }
+func (m *Machine) kindOf(rec *record) string { return *m.kinds.at(m.tasks.shape(rec).kind) }
 
 // keysOf returns a task's interned dispatch keys.
-func (m *Machine) keysOf(r *record) *internedKeys { return m.dispatchKeys.at(m.tasks.shape(r).keys) }
+func (m *Machine) keysOf(rec *record) *internedKeys {
+	return m.dispatchKeys.at(m.tasks.shape(rec).keys)
+}
 
 // The flags of a record.
 const (
