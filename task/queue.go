@@ -6,7 +6,14 @@ import (
 	"strings"
 )
 
-// queue is a named set of tasks with its settings and counts. The counts are maintained incrementally.
+// A queue is created on first use, and gets a number that is never reused. It is removed by
+// DeleteQueue, or evicted if it is idle when a new queue would exceed the limit on queues. Its
+// number then refers to the tombstone.
+//
+// This file has the commands that configure, purge and delete queues. The settings are in
+// queue_settings.go, the read API in queue_view.go, and the encoding in record.go.
+
+// queue is a named set of tasks with its settings and counts, which are updated incrementally.
 type queue struct {
 	number   uint32
 	name     string
@@ -14,15 +21,20 @@ type queue struct {
 	settings QueueSettings
 	quotas   []*Quota // that match its name, by pattern
 
-	live         [stateCount]uint64 // tasks in memory by state; None and the finished states are meaningless
+	// live counts the tasks in memory by state. None and the finished states are meaningless.
+	live [stateCount]uint64
+
+	// Totals since the queue was created.
 	enqueued     uint64
 	completed    uint64
 	cancelled    uint64
 	deleted      uint64
 	deadLettered uint64
 	failures     uint64
-	bytes        uint64 // payload bytes that count toward the quota
 
+	bytes uint64 // payload bytes that count toward the quota
+
+	// Its part of the ready tree, and the state of dispatch.
 	stages     []*stage // stages[0] has the tasks that any worker may lease
 	stageOf    map[stageKey]*stage
 	classes    []uint32         // all classes, open or not
@@ -65,38 +77,48 @@ type queue struct {
 // queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue
 // limit it may evict an idle queue, but none that is listed in spared.
 func (m *Machine) queueFor(name string, spared ...string) (*queue, Code) {
-	if q, ok := m.queueNames[name]; ok {
-		return q, OK
+	if queue, ok := m.queueNames[name]; ok {
+		return queue, OK
 	}
+
 	if !m.admitsQueue(name, nil) {
 		return nil, QuotaExceeded
 	}
-	if !m.evictForQueues(1, func(name string) bool { return slices.Contains(spared, name) }) {
+	isSpared := func(name string) bool { return slices.Contains(spared, name) }
+	hasRoom := m.evictForQueues(1, isSpared)
+	if !hasRoom {
 		return nil, TooManyQueues
 	}
-	q := &queue{number: uint32(len(m.queues)), name: strings.Clone(name), history: newHistory()}
-	m.addQueue(q)
-	m.touchQueue(q)
-	return q, OK
+
+	queue := &queue{
+		number:  uint32(len(m.queues)),
+		name:    strings.Clone(name),
+		history: newHistory(),
+	}
+	m.addQueue(queue)
+	m.touchQueue(queue)
+	return queue, OK
 }
 
 // addQueue adds a new or loaded queue to the indexes.
-func (m *Machine) addQueue(q *queue) {
-	m.openStages(q)
-	m.queues = append(m.queues, q)
-	m.queueNames[q.name] = q
-	m.idle.add(q.number)
-	m.patterns.join(q)
-	q.quotas = m.quotas.matching(q.name)
-	addUse(q.quotas, q.exactUse())
-	m.meter.noteSettings(q)
+func (m *Machine) addQueue(queue *queue) {
+	m.openStages(queue)
+	m.queues = append(m.queues, queue)
+	m.queueNames[queue.name] = queue
+	m.idle.add(queue.number)
+	m.patterns.join(queue)
+
+	queue.quotas = m.quotas.matching(queue.name)
+	addUse(queue.quotas, queue.exactUse())
+	m.meter.noteSettings(queue)
 }
 
-func (m *Machine) touchQueue(q *queue) {
-	m.idle.add(q.number)
-	if !q.dirty {
-		q.dirty = true
-		m.dirty.markID(KindQueue, uint64(q.number))
+// touchQueue marks a queue for saving. Any change may have made it idle; see isIdle.
+func (m *Machine) touchQueue(queue *queue) {
+	m.idle.add(queue.number)
+	if !queue.dirty {
+		queue.dirty = true
+		m.dirty.markID(KindQueue, uint64(queue.number))
 	}
 }
 
@@ -104,7 +126,8 @@ func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
 func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
 
-// level ignores a reset of the settings after level 3, which members of any level can apply by
+// level returns the lowest feature level that supports the settings. Resetting a setting that is
+// newer than LevelFeatures needs no higher level, because members of any level can apply that by
 // doing nothing.
 func (c *SetQueue) level() uint32 {
 	switch {
@@ -125,40 +148,46 @@ func (c *SetQueue) level() uint32 {
 }
 
 func (c *SetQueue) apply(m *Machine) Result {
-	expires := c.Settings.DeadLetterRetention != 0
-	if need := c.level(); need > LevelFeatures && m.level < need { // released versions apply the settings of LevelFeatures at any level
+	// Released versions apply the settings of LevelFeatures at any level.
+	if need := c.level(); need > LevelFeatures && m.level < need {
 		return Result{Code: Invalid}
 	}
-	q, code := m.queueFor(c.Queue)
+
+	queue, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
 	}
-	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
-		if _, code := m.queueFor(dead, q.name); code != OK { // create the dead letter queue now, so that it exists when a task dies
+
+	// The dead letter queue is created here, so that it exists when a task dies.
+	dead := c.Settings.DeadLetterQueue
+	if c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
+		if _, code := m.queueFor(dead, queue.name); code != OK {
 			return Result{Code: code}
 		}
 	}
 	if c.Fields&FieldBreaker != 0 {
-		m.breakers.changeMode(m, q, c.Settings.Breaker)
+		m.breakers.changeMode(m, queue, c.Settings.Breaker)
 	}
 
-	before := q.settings
-	m.countSettings(q, -1)
-	for _, f := range settingsFields {
-		if c.Fields&f.bit != 0 {
-			f.copy(&q.settings, &c.Settings)
+	before := queue.settings
+	m.countSettings(queue, -1)
+	for _, field := range settingsFields {
+		if c.Fields&field.bit != 0 {
+			field.copy(&queue.settings, &c.Settings)
 		}
 	}
-	m.countSettings(q, +1)
-	m.touchQueue(q)
-	m.rearmRetention(q)
-	m.retain(q)
-	m.recheckWaiters(q)
-	if expires && q.live[DeadLetter] > 0 {
+	m.countSettings(queue, +1)
+	m.touchQueue(queue)
+
+	// The new settings also apply to the queue's existing history and tasks.
+	m.rearmRetention(queue)
+	m.retain(queue)
+	m.recheckWaiters(queue)
+	if c.Settings.DeadLetterRetention != 0 && queue.live[DeadLetter] > 0 {
 		m.expiry.plan(m.now)
 	}
-	if c.Fields&fieldsLimits != 0 || q.settings.Fairness != before.Fairness {
-		m.applyQueueLimits(q, &before)
+	if c.Fields&fieldsLimits != 0 || queue.settings.Fairness != before.Fairness {
+		m.applyQueueLimits(queue, &before)
 	}
 	return Result{}
 }
@@ -169,21 +198,22 @@ func (*SetQueueMode) creates() creation   { return creation{} }
 func (c *SetQueueMode) needs(w *needWalk) { w.yield(w.ofQueue(c.Queue)) }
 
 func (c *SetQueueMode) isNoOp(m *Machine) bool {
-	q, ok := m.queueNames[c.Queue]
-	return ok && q.mode == c.Mode
+	queue, ok := m.queueNames[c.Queue]
+	return ok && queue.mode == c.Mode
 }
 
 func (c *SetQueueMode) apply(m *Machine) Result {
-	q, code := m.queueFor(c.Queue)
+	queue, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
 	}
-	q.mode = c.Mode
-	m.touchQueue(q)
-	if q.mode != QueuePaused && q.live[Pending] > 0 {
-		m.announce(q)
+
+	queue.mode = c.Mode
+	m.touchQueue(queue)
+	if queue.mode != QueuePaused && queue.live[Pending] > 0 {
+		m.announce(queue)
 	}
-	m.recheckWaiters(q)
+	m.recheckWaiters(queue)
 	return Result{}
 }
 
@@ -195,17 +225,19 @@ func (*PurgeQueue) defersChanges()    {}
 
 // apply marks the currently waiting tasks for deletion by the following Ticks.
 func (c *PurgeQueue) apply(m *Machine) Result {
-	q, ok := m.queueNames[c.Queue]
+	queue, ok := m.queueNames[c.Queue]
 	if !ok {
 		return Result{Code: NoSuchQueue}
 	}
-	waiting := q.live[Scheduled] + q.live[Blocked] + q.live[Pending]
+
+	waiting := queue.live[Scheduled] + queue.live[Blocked] + queue.live[Pending]
 	if waiting > 0 {
-		if q.purgeMark == 0 {
-			m.purges = append(m.purges, q.number)
+		if queue.purgeMark == 0 {
+			m.purges = append(m.purges, queue.number)
 		}
-		q.purgeMark, q.purgeCursor = m.nextID, 0
-		m.touchQueue(q)
+		queue.purgeMark = m.nextID
+		queue.purgeCursor = 0
+		m.touchQueue(queue)
 	}
 	return Result{Items: []Item{{Other: waiting}}}
 }
@@ -221,42 +253,54 @@ const (
 
 // stepPurge continues the oldest purge, and reports whether it is complete.
 func (m *Machine) stepPurge() bool {
-	q := m.queues[m.purges[0]]
-	scan := m.bounds.scan
+	queue := m.queues[m.purges[0]]
+	targets, finished := m.scanForPurge(queue)
+
+	m.budget -= len(targets)
+	for _, slot := range targets {
+		_ = m.delete(slot, m.tasks.at(slot), None) // cannot fail, because the task is not running
+	}
+
+	if finished {
+		queue.purgeMark = 0
+		queue.purgeCursor = 0
+		m.purges = m.purges[1:]
+	}
+	m.touchQueue(queue)
+	return finished
+}
+
+// scanForPurge advances the cursor of a queue's purge by one step. It returns the tasks to delete,
+// and whether the scan is complete.
+func (m *Machine) scanForPurge(queue *queue) (targets []slot, finished bool) {
 	limit := m.budget
-	planned := 0
-	if q.purgeCursor != 0 && m.level >= levelPacedPurges {
+	if queue.purgeCursor != 0 && m.level >= levelPacedPurges {
 		limit = min(limit, maxPurgeStep)
 	}
-	var targets []slot
-	finished := true
-	m.index.after(q.purgeCursor, func(s slot) bool {
-		r := m.tasks.at(s)
-		if r.id >= q.purgeMark {
+
+	scansLeft := m.bounds.scan
+	plannedBytes := 0
+	finished = true
+	m.index.after(queue.purgeCursor, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		if rec.id >= queue.purgeMark {
 			return false
 		}
-		if scan == 0 || len(targets) == limit || !m.mayWork(planned) {
+		if scansLeft == 0 || len(targets) == limit || !m.mayWork(plannedBytes) {
 			finished = false
 			return false
 		}
-		scan--
-		q.purgeCursor = r.id
-		if m.queueOf(r) == q && waits(r.state) && (m.level < levelAtomicSweeps || m.isPurged(q, r)) {
-			targets = append(targets, s)
-			planned += m.transitionBytes(r, None)
+
+		scansLeft--
+		queue.purgeCursor = rec.id
+		waitsInQueue := m.queueOf(rec) == queue && waits(rec.state)
+		if waitsInQueue && (m.level < levelAtomicSweeps || m.isPurged(queue, rec)) {
+			targets = append(targets, slot)
+			plannedBytes += m.transitionBytes(rec, None)
 		}
 		return true
 	})
-	m.budget -= len(targets)
-	for _, s := range targets {
-		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because the task is not running
-	}
-	if finished {
-		q.purgeMark, q.purgeCursor = 0, 0
-		m.purges = m.purges[1:]
-	}
-	m.touchQueue(q)
-	return finished
+	return targets, finished
 }
 
 // maxQueueNumbers limits the queues created in a cluster's lifetime. The number of a deleted queue
@@ -275,8 +319,8 @@ func newTombstone() *queue {
 // allQueues yields the existing queues by ascending number.
 func (m *Machine) allQueues() iter.Seq[*queue] {
 	return func(yield func(*queue) bool) {
-		for _, q := range m.queues[1:] {
-			if q != m.tombstone && !yield(q) {
+		for _, queue := range m.queues[1:] {
+			if queue != m.tombstone && !yield(queue) {
 				return
 			}
 		}
@@ -289,21 +333,21 @@ func (*DeleteQueue) creates() creation { return creation{} }
 func (*DeleteQueue) needs(*needWalk)   {}
 
 func (c *DeleteQueue) apply(m *Machine) Result {
-	q, ok := m.queueNames[c.Queue]
+	queue, ok := m.queueNames[c.Queue]
 	if !ok {
 		return Result{Code: NoSuchQueue}
 	}
-	if m.isUsed(q) || m.deadLetterSources[q.name] > 0 {
+	if m.isUsed(queue) || m.deadLetterSources[queue.name] > 0 {
 		return Result{Code: QueueInUse}
 	}
-	m.dropQueue(q)
+	m.dropQueue(queue)
 	return Result{}
 }
 
 // isUsed reports whether a queue has live tasks, waiting callbacks or a purge in progress.
-func (m *Machine) isUsed(q *queue) bool {
-	waiter, _, _ := m.firstWaiter(q)
-	return q.hasTasks() || waiter != nil || q.purgeMark != 0
+func (m *Machine) isUsed(queue *queue) bool {
+	waiter, _, _ := m.firstWaiter(queue)
+	return queue.hasTasks() || waiter != nil || queue.purgeMark != 0
 }
 
 // hasTasks reports whether a queue has live tasks.
@@ -312,39 +356,44 @@ func (q *queue) hasTasks() bool {
 }
 
 // countSettings adds (+1) or removes (-1) a queue's settings in the counters that span all queues.
-func (m *Machine) countSettings(q *queue, change int) {
-	m.meter.noteSettings(q)
-	m.weightBytes += change * weightsFootprint(q.settings.FairWeights)
-	if dead := q.settings.DeadLetterQueue; dead != "" && dead != q.name {
+func (m *Machine) countSettings(queue *queue, change int) {
+	m.meter.noteSettings(queue)
+	m.weightBytes += change * weightsFootprint(queue.settings.FairWeights)
+
+	dead := queue.settings.DeadLetterQueue
+	if dead != "" && dead != queue.name {
 		m.deadLetterSources[dead] += change
 		if m.deadLetterSources[dead] == 0 {
 			delete(m.deadLetterSources, dead)
-			m.idle.add(m.queueNames[dead].number)
+			m.idle.add(m.queueNames[dead].number) // it may have become idle
 		}
 	}
 }
 
 // dropQueue removes an unused queue and its history.
-func (m *Machine) dropQueue(q *queue) {
+func (m *Machine) dropQueue(queue *queue) {
 	for i := range m.records {
 		if drop := m.records[i].dropQueue; drop != nil {
-			drop(m, q)
+			drop(m, queue)
 		}
 	}
-	for t := range m.fairKeys.of(q) {
-		if t.number != q.emptyKey {
-			m.touchFairKey(t)
+	for key := range m.fairKeys.of(queue) {
+		if key.number != queue.emptyKey {
+			m.touchFairKey(key)
 		}
-		m.dropFairKey(t)
+		m.dropFairKey(key)
 	}
-	m.countSettings(q, -1)
-	m.touchQueue(q)
-	delete(m.queueNames, q.name)
-	m.events.rememberDeleted(q)
-	m.patterns.leave(q)
-	addUse(q.quotas, q.exactUse().Negated())
-	m.setTombstone(q.number)
-	m.dirty.deletedQueues = append(m.dirty.deletedQueues, HistoryTrim{Queue: q.number, Before: tombstoneWatermark})
+
+	m.countSettings(queue, -1)
+	m.touchQueue(queue)
+	delete(m.queueNames, queue.name)
+	m.events.rememberDeleted(queue)
+	m.patterns.leave(queue)
+	addUse(queue.quotas, queue.exactUse().Negated())
+	m.setTombstone(queue.number)
+
+	trim := HistoryTrim{Queue: queue.number, Before: tombstoneWatermark}
+	m.dirty.deletedQueues = append(m.dirty.deletedQueues, trim)
 }
 
 // setTombstone replaces a deleted queue with the tombstone.
@@ -356,20 +405,35 @@ func (m *Machine) setTombstone(number uint32) {
 // canAddQueues predicts the result of evictForQueues without changing anything.
 func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	excess := len(m.queueNames) + n - m.bounds.queues
-	for i := m.idle.next(m.idle, 1); i != 0 && excess > 0 && m.level >= levelIdleQueueEviction; i = m.idle.next(m.idle, i+1) {
-		q := m.queues[i]
-		if q != m.tombstone && q.keysUntil <= m.now && m.isIdle(q) && !slices.ContainsFunc(q.waiting, m.stillWaits) && !spared(q.name) {
-			excess--
+	if m.level >= levelIdleQueueEviction {
+		number := m.idle.next(m.idle, 1)
+		for number != 0 && excess > 0 {
+			if queue := m.queues[number]; m.canEvict(queue) && !spared(queue.name) {
+				excess--
+			}
+			number = m.idle.next(m.idle, number+1)
 		}
 	}
 	return excess <= 0 && len(m.queues)+n <= maxQueueNumbers+1
+}
+
+// canEvict reports whether dropIdle may drop a queue. Unlike dropIdle, it changes nothing.
+func (m *Machine) canEvict(queue *queue) bool {
+	return queue != m.tombstone &&
+		queue.keysUntil <= m.now &&
+		m.isIdle(queue) &&
+		!slices.ContainsFunc(queue.waiting, m.stillWaits)
 }
 
 // evictForQueues evicts idle queues, except those that are spared, until n more can be created. It
 // reports whether it succeeded.
 func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 	for len(m.queueNames)+n > m.bounds.queues {
-		if m.level < levelIdleQueueEviction || !m.dropIdle(spared) {
+		if m.level < levelIdleQueueEviction {
+			return false
+		}
+		dropped := m.dropIdle(spared)
+		if !dropped {
 			return false
 		}
 	}
@@ -380,17 +444,20 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 // the queue limit, every request for a new queue calls dropIdle. It therefore examines only the
 // queues that may have become idle since it last found them in use.
 func (m *Machine) dropIdle(spared func(name string) bool) bool {
-	for n := m.idle.next(m.idle, 1); n != 0; n = m.idle.next(m.idle, n+1) {
-		q := m.queues[n]
-		if q != m.tombstone && q.keysUntil > m.now { // keep the queue in the set, because nothing touches a queue when a window ends
+	for number := m.idle.next(m.idle, 1); number != 0; number = m.idle.next(m.idle, number+1) {
+		queue := m.queues[number]
+		// A queue with an open unique window stays in the set, because nothing touches a queue when a
+		// window ends.
+		if queue != m.tombstone && queue.keysUntil > m.now {
 			continue
 		}
-		if q == m.tombstone || !m.isIdle(q) {
-			m.idle.remove(n)
+		if queue == m.tombstone || !m.isIdle(queue) {
+			m.idle.remove(number)
 			continue
 		}
-		if waiter, _, _ := m.firstWaiter(q); waiter == nil && !spared(q.name) {
-			m.dropQueue(q)
+
+		if waiter, _, _ := m.firstWaiter(queue); waiter == nil && !spared(queue.name) {
+			m.dropQueue(queue)
 			return true
 		}
 	}
@@ -400,9 +467,14 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 // isIdle reports whether a queue has no tasks, history, settings or controls, and no other queue
 // depends on it. It ignores waiting callbacks and unique windows.
 //
-// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call
-// touchQueue afterwards, countSettings or countControl.
-func (m *Machine) isIdle(q *queue) bool {
-	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 &&
-		q.controlBytes == 0 && q.settings.isUnset()
+// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must
+// therefore be followed by touchQueue, or be made through countSettings or countControl.
+func (m *Machine) isIdle(queue *queue) bool {
+	return !queue.hasTasks() &&
+		len(queue.history.blocks) == 0 &&
+		queue.mode == QueueOpen &&
+		m.deadLetterSources[queue.name] == 0 &&
+		queue.purgeMark == 0 &&
+		queue.controlBytes == 0 &&
+		queue.settings.isUnset()
 }

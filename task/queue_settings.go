@@ -7,6 +7,12 @@ import (
 	"strings"
 )
 
+// This file has a queue's settings, their encoding, and the checks of MaxTasks and MaxBytes.
+//
+// SetQueue and the record of a queue encode the settings in the same way. The first eight fields
+// have fixed positions (append), and the later ones are tagged (appendTags; see tail.go). Besides
+// its field in QueueSettings, each setting has a SettingsField bit and a row in settingsFields.
+
 // QueueSettings holds a queue's defaults and limits. A zero field selects the built-in default.
 type QueueSettings struct {
 	MaxAttempts     uint16
@@ -23,26 +29,32 @@ type QueueSettings struct {
 	KeyMaxRunning uint32      // maximum running tasks per fair key
 	KeyRate       Rate        // limit on task starts per fair key
 	FairWeights   []KeyWeight // sorted by key; others have weight 1
-	PriorityAging Duration    // waiting time that equals one priority level; 0 means strict priorities
+	PriorityAging Duration    // waiting time that equals one priority level; 0 disables aging
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
 	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes.
 	// New tasks beyond a limit are refused. 0 is unlimited.
 	MaxTasks uint64
 	MaxBytes uint64
+
 	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they
 	// stay here.
 	DeadLetterQueue string
+
 	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 means no limit.
 	DeadLetterRetention Duration
+
 	// KeepStepValues makes the tasks that finish in this queue keep the values in their journals; see
 	// journal_history.go.
 	KeepStepValues bool
+
 	// Fairness says what the queue's fair keys share.
 	Fairness Fairness
+
 	// BegunFirst puts work that has begun before the other tasks of its priority and fair key; see
 	// begun_first.go.
 	BegunFirst bool
+
 	// Breaker says which tasks share a circuit breaker; see breaker.go.
 	Breaker BreakerMode
 }
@@ -94,7 +106,8 @@ const (
 	FieldBreaker
 
 	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects
-	// dispatch.
+	// dispatch. The difference of two bits has all the bits from the lower one up to, but excluding,
+	// the higher one.
 	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
 	fieldsLimits = FieldMaxTasks - FieldMaxRunning
 )
@@ -128,13 +141,16 @@ const (
 	defaultStickyWait      = 5 * second
 )
 
-// settingsFields says how each field is copied.
+// settingsFields says how each field is copied. Strings and slices are cloned, because a queue
+// outlives the command that sets them.
 var settingsFields = []struct {
 	bit  SettingsField
 	copy func(to, from *QueueSettings)
 }{
 	{FieldMaxAttempts, func(to, from *QueueSettings) { to.MaxAttempts = from.MaxAttempts }},
-	{FieldMaxWorkerDeaths, func(to, from *QueueSettings) { to.MaxWorkerDeaths = from.MaxWorkerDeaths }},
+	{FieldMaxWorkerDeaths, func(to, from *QueueSettings) {
+		to.MaxWorkerDeaths = from.MaxWorkerDeaths
+	}},
 	{FieldTimeout, func(to, from *QueueSettings) { to.Timeout = from.Timeout }},
 	{FieldTTL, func(to, from *QueueSettings) { to.TTL = from.TTL }},
 	{FieldBackoff, func(to, from *QueueSettings) {
@@ -148,13 +164,19 @@ var settingsFields = []struct {
 	{FieldRate, func(to, from *QueueSettings) { to.Rate = from.Rate }},
 	{FieldKeyMaxRunning, func(to, from *QueueSettings) { to.KeyMaxRunning = from.KeyMaxRunning }},
 	{FieldKeyRate, func(to, from *QueueSettings) { to.KeyRate = from.KeyRate }},
-	{FieldFairWeights, func(to, from *QueueSettings) { to.FairWeights = cloneWeights(from.FairWeights) }},
+	{FieldFairWeights, func(to, from *QueueSettings) {
+		to.FairWeights = cloneWeights(from.FairWeights)
+	}},
 	{FieldPriorityAging, func(to, from *QueueSettings) { to.PriorityAging = from.PriorityAging }},
 	{FieldStickyWait, func(to, from *QueueSettings) { to.StickyWait = from.StickyWait }},
 	{FieldMaxTasks, func(to, from *QueueSettings) { to.MaxTasks = from.MaxTasks }},
 	{FieldMaxBytes, func(to, from *QueueSettings) { to.MaxBytes = from.MaxBytes }},
-	{FieldDeadLetterQueue, func(to, from *QueueSettings) { to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue) }},
-	{FieldDeadLetterRetention, func(to, from *QueueSettings) { to.DeadLetterRetention = from.DeadLetterRetention }},
+	{FieldDeadLetterQueue, func(to, from *QueueSettings) {
+		to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue)
+	}},
+	{FieldDeadLetterRetention, func(to, from *QueueSettings) {
+		to.DeadLetterRetention = from.DeadLetterRetention
+	}},
 	{FieldKeepStepValues, func(to, from *QueueSettings) { to.KeepStepValues = from.KeepStepValues }},
 	{FieldFairness, func(to, from *QueueSettings) { to.Fairness = from.Fairness }},
 	{FieldBegunFirst, func(to, from *QueueSettings) { to.BegunFirst = from.BegunFirst }},
@@ -163,13 +185,15 @@ var settingsFields = []struct {
 
 // weightOf returns how many tasks of a fair key are leased in one turn.
 func (s *QueueSettings) weightOf(key string) uint16 {
-	i, ok := slices.BinarySearchFunc(s.FairWeights, key, func(w KeyWeight, key string) int { return cmp.Compare(w.Key, key) })
+	byKey := func(w KeyWeight, key string) int { return cmp.Compare(w.Key, key) }
+	i, ok := slices.BinarySearchFunc(s.FairWeights, key, byKey)
 	if !ok {
 		return 1
 	}
 	return max(s.FairWeights[i].Weight, 1)
 }
 
+// append encodes the settings that have fixed positions.
 func (s *QueueSettings) append(b []byte) []byte {
 	b = appendUint(b, uint64(s.MaxAttempts))
 	b = append(b, s.MaxWorkerDeaths)
@@ -181,11 +205,15 @@ func (s *QueueSettings) append(b []byte) []byte {
 	return appendUint(b, s.RetentionTasks)
 }
 
-// isUnset reports whether all settings are the defaults.
+// isUnset reports whether all settings are the defaults. QueueSettings is not comparable, so it
+// compares encodings.
 func (s *QueueSettings) isUnset() bool {
-	var none QueueSettings
 	var own, unset [64]byte
-	return len(s.appendTags(own[:0])) == 0 && bytes.Equal(s.append(own[:0]), none.append(unset[:0]))
+	if len(s.appendTags(own[:0])) > 0 {
+		return false
+	}
+	var none QueueSettings
+	return bytes.Equal(s.append(own[:0]), none.append(unset[:0]))
 }
 
 func (s *QueueSettings) read(r *reader) {
@@ -228,6 +256,7 @@ const (
 	tagFairFloor
 )
 
+// appendTags encodes the tagged settings that are set.
 func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.MaxRunning != 0 {
 		b = append(b, tagMaxRunning)
@@ -245,6 +274,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 		b = append(b, tagKeyRate)
 		b = s.KeyRate.append(b)
 	}
+
 	if len(s.FairWeights) > 0 {
 		b = append(b, tagFairWeights)
 		b = appendUint(b, uint64(len(s.FairWeights)))
@@ -261,6 +291,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 		b = append(b, tagStickyWait)
 		b = appendInt(b, s.StickyWait)
 	}
+
 	if s.MaxTasks != 0 {
 		b = append(b, tagMaxTasks)
 		b = appendUint(b, s.MaxTasks)
@@ -269,6 +300,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 		b = append(b, tagMaxBytes)
 		b = appendUint(b, s.MaxBytes)
 	}
+
 	if s.DeadLetterQueue != "" {
 		b = append(b, tagDeadLetterQueue)
 		b = appendBytes(b, s.DeadLetterQueue)
@@ -277,6 +309,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 		b = append(b, tagDeadLetterRetention)
 		b = appendInt(b, s.DeadLetterRetention)
 	}
+
 	if s.KeepStepValues {
 		b = append(b, tagKeepStepValues)
 	}
@@ -292,6 +325,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	return b
 }
 
+// readTag decodes one tagged setting. Its strings alias the input.
 func (s *QueueSettings) readTag(tag byte, r *reader) {
 	switch tag {
 	case tagMaxRunning:
@@ -355,6 +389,7 @@ func (r *reader) rate() Rate {
 	}
 }
 
+// cloneWeights copies a list of weights, including their keys.
 func cloneWeights(list []KeyWeight) []KeyWeight {
 	list = slices.Clone(list)
 	for i := range list {
@@ -367,19 +402,19 @@ func cloneWeights(list []KeyWeight) []KeyWeight {
 // they remain until an operator acts and would block new tasks until then.
 var quotaStates = states(Scheduled, Blocked, Pending, Running)
 
-func countsForQuota(s State) bool { return quotaStates&(1<<s) != 0 }
+func countsForQuota(state State) bool { return quotaStates&(1<<state) != 0 }
 
 // countBytes updates the queue's payload bytes for a task's transition.
 //
 // Invariant: q.bytes is the total payload size of the queue's tasks in quotaStates. It is derived
 // from the tasks and is not stored in the state file.
-func (q *queue) countBytes(r *record, from, to State) {
-	switch before, now := countsForQuota(from), countsForQuota(to); {
-	case before == now:
-	case now:
-		q.bytes += uint64(r.payloadLen)
-	default:
-		q.bytes -= uint64(r.payloadLen)
+func (q *queue) countBytes(rec *record, from, to State) {
+	counted, counts := countsForQuota(from), countsForQuota(to)
+	switch {
+	case counts && !counted:
+		q.bytes += uint64(rec.payloadLen)
+	case counted && !counts:
+		q.bytes -= uint64(rec.payloadLen)
 	}
 }
 
@@ -390,33 +425,49 @@ func (q *queue) quotaTasks() uint64 {
 
 // admits reports whether a new task fits in the quota once replaced, which may be nil, is removed.
 func (q *queue) admits(payload int, replaced *record) bool {
-	s := &q.settings
-	if s.MaxTasks == 0 && s.MaxBytes == 0 {
+	if q.settings.MaxTasks == 0 && q.settings.MaxBytes == 0 {
 		return true
 	}
-	tasks, bytes := q.quotaTasks()+1, q.bytes+uint64(payload)
+
+	tasks := q.quotaTasks() + 1
+	bytes := q.bytes + uint64(payload)
 	if replaced != nil {
 		tasks--
 		bytes -= uint64(replaced.payloadLen)
 	}
-	return (s.MaxTasks == 0 || tasks <= s.MaxTasks) && (s.MaxBytes == 0 || bytes <= s.MaxBytes)
+	return q.settings.allowsTasks(tasks) && q.settings.allowsBytes(bytes)
 }
 
-// admitsMore reports whether a new task fits in the quota once the usage l is added.
-func (q *queue) admitsMore(l quotaUsage, payload int) bool {
-	s := &q.settings
-	return (s.MaxTasks == 0 || q.quotaTasks()+l.tasks+1 <= s.MaxTasks) && (s.MaxBytes == 0 || q.bytes+l.bytes+uint64(payload) <= s.MaxBytes)
+// admitsMore reports whether a new task fits in the quota once the given usage is added.
+func (q *queue) admitsMore(added quotaUsage, payload int) bool {
+	tasks := q.quotaTasks() + added.tasks + 1
+	bytes := q.bytes + added.bytes + uint64(payload)
+	return q.settings.allowsTasks(tasks) && q.settings.allowsBytes(bytes)
 }
 
 // admitsAfter reports whether a new task would fit in the quota if the given usage were freed.
 func (q *queue) admitsAfter(gone quotaUsage, payload int) bool {
-	s := &q.settings
-	return (s.MaxTasks == 0 || q.quotaTasks()-gone.tasks < s.MaxTasks) && (s.MaxBytes == 0 || q.bytes-gone.bytes+uint64(payload) <= s.MaxBytes)
+	remaining := q.quotaTasks() - gone.tasks
+	hasPlace := q.settings.MaxTasks == 0 || remaining < q.settings.MaxTasks
+	bytes := q.bytes - gone.bytes + uint64(payload)
+	return hasPlace && q.settings.allowsBytes(bytes)
 }
 
-// admitsPayload reports whether the quota allows replacing r's payload with one of the given size.
-// A payload that is no larger is always allowed.
-func (q *queue) admitsPayload(r *record, payload int) bool {
-	limit := q.settings.MaxBytes
-	return limit == 0 || payload <= int(r.payloadLen) || q.bytes-uint64(r.payloadLen)+uint64(payload) <= limit
+// admitsPayload reports whether the quota allows replacing a task's payload with one of the given
+// size. A payload that is no larger is always allowed.
+func (q *queue) admitsPayload(rec *record, payload int) bool {
+	if payload <= int(rec.payloadLen) {
+		return true
+	}
+	return q.settings.allowsBytes(q.bytes - uint64(rec.payloadLen) + uint64(payload))
+}
+
+// allowsTasks reports whether a number of tasks is within MaxTasks.
+func (s *QueueSettings) allowsTasks(tasks uint64) bool {
+	return s.MaxTasks == 0 || tasks <= s.MaxTasks
+}
+
+// allowsBytes reports whether a total size of payloads is within MaxBytes.
+func (s *QueueSettings) allowsBytes(bytes uint64) bool {
+	return s.MaxBytes == 0 || bytes <= s.MaxBytes
 }

@@ -4,18 +4,24 @@ import "slices"
 
 // Queue is a copy of a queue's settings and counts.
 type Queue struct {
-	Number       uint32
-	Name         string
-	Mode         QueueMode
-	Settings     QueueSettings
-	Live         [stateCount]uint64 // by State
-	Enqueued     uint64             // this and the following counters are totals since the queue was created
+	Number   uint32
+	Name     string
+	Mode     QueueMode
+	Settings QueueSettings
+	Live     [stateCount]uint64 // by State
+
+	// Totals since the queue was created.
+	Enqueued     uint64
 	Completed    uint64
 	Cancelled    uint64
 	Deleted      uint64
 	DeadLettered uint64
 	Failures     uint64 // failed attempts
-	OldestAt     Time   // earliest enqueue time among the first pending tasks of each lane that is not held, or 0
+
+	// OldestAt is the earliest enqueue time among the first pending tasks of the lanes that are not
+	// held, or 0.
+	OldestAt Time
+
 	Held         uint64 // pending tasks that are held
 	Holds        int    // holds on the queue, its kinds and its fair keys
 	OpenBreakers int    // circuit breakers of its kinds or fair keys
@@ -32,11 +38,11 @@ type HistoryRange struct {
 
 // Queue returns a queue by its name.
 func (m *Machine) Queue(name string) (Queue, bool) {
-	q, ok := m.queueNames[name]
+	queue, ok := m.queueNames[name]
 	if !ok {
 		return Queue{}, false
 	}
-	return m.queueView(q), true
+	return m.queueView(queue), true
 }
 
 // HasQueue reports whether a queue exists.
@@ -44,16 +50,16 @@ func (m *Machine) HasQueue(name string) bool { return m.queueNames[name] != nil 
 
 // IsPurging reports whether a queue has a purge in progress.
 func (m *Machine) IsPurging(name string) bool {
-	q, ok := m.queueNames[name]
-	return ok && q.purgeMark != 0
+	queue, ok := m.queueNames[name]
+	return ok && queue.purgeMark != 0
 }
 
 // QueueByNumber returns a queue by its number. A deleted queue has an empty name and history.
-func (m *Machine) QueueByNumber(n uint32) (Queue, bool) {
-	if n == 0 || int(n) >= len(m.queues) {
+func (m *Machine) QueueByNumber(number uint32) (Queue, bool) {
+	if number == 0 || int(number) >= len(m.queues) {
 		return Queue{}, false
 	}
-	return m.queueView(m.queues[n]), true
+	return m.queueView(m.queues[number]), true
 }
 
 // QueueCount returns the number of queues.
@@ -69,6 +75,7 @@ func (m *Machine) Queues(after string, limit int) []Queue {
 	if found {
 		i++
 	}
+
 	var out []Queue
 	for ; i < len(names) && len(out) < limit; i++ {
 		out = append(out, m.queueView(m.queueNames[names[i]]))
@@ -76,20 +83,39 @@ func (m *Machine) Queues(after string, limit int) []Queue {
 	return out
 }
 
-func (m *Machine) queueView(q *queue) Queue {
-	v := Queue{
-		Number: q.number, Name: q.name, Mode: q.mode, Settings: q.settings, Live: q.live,
-		Enqueued: q.enqueued, Completed: q.completed, Cancelled: q.cancelled, Deleted: q.deleted,
-		DeadLettered: q.deadLettered, Failures: q.failures,
-		History: HistoryRange{First: q.history.first, Next: q.history.next, Bytes: q.history.bytes},
-		Bytes:   q.bytes, Held: q.heldCount(), Holds: q.holds.len(), OpenBreakers: q.breakers.open.len(),
+// queueView copies a queue's settings and counts.
+func (m *Machine) queueView(queue *queue) Queue {
+	view := Queue{
+		Number:       queue.number,
+		Name:         queue.name,
+		Mode:         queue.mode,
+		Settings:     queue.settings,
+		Live:         queue.live,
+		Enqueued:     queue.enqueued,
+		Completed:    queue.completed,
+		Cancelled:    queue.cancelled,
+		Deleted:      queue.deleted,
+		DeadLettered: queue.deadLettered,
+		Failures:     queue.failures,
+		Held:         queue.heldCount(),
+		Holds:        queue.holds.len(),
+		OpenBreakers: queue.breakers.open.len(),
+		History: HistoryRange{
+			First: queue.history.first,
+			Next:  queue.history.next,
+			Bytes: queue.history.bytes,
+		},
+		Bytes: queue.bytes,
 	}
-	v.Live[None] = 0
-	v.Live[Completed] = 0
-	v.Live[Cancelled] = 0
-	v.Settings.Backoff.Delays = slices.Clone(q.settings.Backoff.Delays)
-	v.OldestAt = m.oldest(q)
-	return v
+
+	// queue.live is meaningless for the states that no live task has.
+	view.Live[None] = 0
+	view.Live[Completed] = 0
+	view.Live[Cancelled] = 0
+
+	view.Settings.Backoff.Delays = slices.Clone(queue.settings.Backoff.Delays)
+	view.OldestAt = m.oldest(queue)
+	return view
 }
 
 // maxLanesSeen limits how many lanes oldest and runnable examine.
@@ -97,47 +123,58 @@ const maxLanesSeen = 65_536
 
 // oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no
 // task is pending. It skips held tasks.
-func (m *Machine) oldest(q *queue) Time {
-	if r := m.oldestPending(q); r != nil {
-		return r.enqueued
+func (m *Machine) oldest(queue *queue) Time {
+	if rec := m.oldestPending(queue); rec != nil {
+		return rec.enqueued
 	}
 	return 0
 }
 
 // OldestPending returns the task that determines a queue's OldestAt, and since when it has been
 // pending. It returns 0 if there is none.
-func (m *Machine) OldestPending(queue string) (id ID, since Time) {
-	if q, ok := m.queueNames[queue]; ok {
-		if r := m.oldestPending(q); r != nil {
-			return r.id, first(m.tasks.extra(r).ready, r.enqueued)
-		}
+func (m *Machine) OldestPending(name string) (id ID, since Time) {
+	queue, ok := m.queueNames[name]
+	if !ok {
+		return 0, 0
 	}
-	return 0, 0
+	rec := m.oldestPending(queue)
+	if rec == nil {
+		return 0, 0
+	}
+	return rec.id, m.pendingSince(rec)
 }
 
 // DueSince returns the earliest time at which a pending task became due, which is after its delay
 // or backoff. It returns 0 if the queue has no pending task that is not held.
-func (m *Machine) DueSince(queue string) Time {
-	due := func(r *record) Time { return first(m.tasks.extra(r).ready, r.enqueued) }
-	if q, ok := m.queueNames[queue]; ok {
-		if r := m.earliestPending(q, due); r != nil {
-			return due(r)
-		}
+func (m *Machine) DueSince(name string) Time {
+	queue, ok := m.queueNames[name]
+	if !ok {
+		return 0
 	}
-	return 0
+	rec := m.earliestPending(queue, m.pendingSince)
+	if rec == nil {
+		return 0
+	}
+	return m.pendingSince(rec)
 }
 
-func (m *Machine) oldestPending(q *queue) *record {
-	return m.earliestPending(q, func(r *record) Time { return r.enqueued })
+// pendingSince returns when a task last became pending.
+func (m *Machine) pendingSince(rec *record) Time {
+	return first(m.tasks.extra(rec).ready, rec.enqueued)
 }
 
-// earliestPending returns the first task of a lane for which at is lowest, or nil. It skips held
-// tasks.
-func (m *Machine) earliestPending(q *queue, at func(*record) Time) (oldest *record) {
-	m.eachUnheldLane(q, func(*node) bool { return true }, func(lane *node) {
-		r := m.tasks.at(lane.head)
-		if oldest == nil || at(r) < at(oldest) || at(r) == at(oldest) && r.id < oldest.id {
-			oldest = r
+func (m *Machine) oldestPending(queue *queue) *record {
+	return m.earliestPending(queue, func(rec *record) Time { return rec.enqueued })
+}
+
+// earliestPending compares the first tasks of a queue's lanes, and returns the one for which at is
+// lowest, or nil. A tie goes to the lowest ID. It skips held tasks.
+func (m *Machine) earliestPending(queue *queue, at func(*record) Time) (oldest *record) {
+	everyNode := func(*node) bool { return true }
+	m.eachUnheldLane(queue, everyNode, func(lane *node) {
+		rec := m.tasks.at(lane.head)
+		if oldest == nil || at(rec) < at(oldest) || at(rec) == at(oldest) && rec.id < oldest.id {
+			oldest = rec
 		}
 	})
 	return oldest
@@ -153,22 +190,26 @@ type Pace struct {
 const paceSpan = 600 * second
 
 // Pace returns the queue's recent throughput, or the zero value if it is unknown.
-func (m *Machine) Pace(name string) (p Pace) {
-	q, ok := m.queueNames[name]
+func (m *Machine) Pace(name string) (pace Pace) {
+	queue, ok := m.queueNames[name]
 	if !ok {
-		return p
+		return pace
 	}
-	blocks := q.history.blocks
+
+	blocks := queue.history.blocks
 	for i := len(blocks) - 1; i >= 0 && m.now-blocks[i].start <= paceSpan; i-- {
-		p.Tasks += blocks[i].count
-		p.Over = m.now - blocks[i].start
+		pace.Tasks += blocks[i].count
+		pace.Over = m.now - blocks[i].start
 	}
-	return p
+	return pace
 }
 
 // For returns how long the given number of tasks takes at this pace, or 0 if that is unknown.
 func (p Pace) For(tasks uint64) Duration {
-	if p.Tasks == 0 || p.Over <= 0 || tasks > 1<<62/uint64(p.Over) {
+	if p.Tasks == 0 || p.Over <= 0 {
+		return 0
+	}
+	if tasks > 1<<62/uint64(p.Over) { // the product below could overflow
 		return 0
 	}
 	return Duration(tasks * uint64(p.Over) / p.Tasks)

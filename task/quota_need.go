@@ -1,8 +1,11 @@
 package task
 
-import (
-	"iter"
-)
+import "iter"
+
+// The leader enforces most limits of quotas (quota.go) before it proposes a command. This file
+// estimates what a command would add to them. QuotaNeeds calls the command's needs method with a
+// needWalk, whose methods yield a QuotaNeed for each part of the command, such as each of its
+// tasks. The leader then admits the need, or refuses that part or the whole command.
 
 // NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a
 // limit, so that the work can finish.
@@ -33,6 +36,7 @@ type QuotaNeed struct {
 	Quotas []*Quota
 	Adds   QuotaUse // an estimate; Queues is not set
 	Tasks  uint64   // toward the rate
+
 	// NewQueue is the name of a queue that would be created, or "".
 	NewQueue string
 	// Parent is the task that adds a child or follow-up.
@@ -42,6 +46,7 @@ type QuotaNeed struct {
 	replaces ID
 	separate bool // task can be refused without the rest of the command
 	tick     *ScheduleTick
+
 	// templates are the parts of the command that become tasks, other than task. Some may be nil.
 	templates []*NewTask
 }
@@ -53,12 +58,12 @@ const refusedQueue = "*"
 
 // Refuse changes the command so that it refuses only this part. It returns false if the command can
 // only be refused as a whole.
-func (d *QuotaNeed) Refuse(why *QuotaError) bool {
+func (d *QuotaNeed) Refuse(refusal *QuotaError) bool {
 	switch {
 	case d.tick != nil:
 		d.tick.OverQuota = true
 	case d.separate:
-		*d.task = NewTask{Queue: refusedQueue, refusal: why}
+		*d.task = NewTask{Queue: refusedQueue, refusal: refusal}
 	default:
 		return false
 	}
@@ -68,8 +73,8 @@ func (d *QuotaNeed) Refuse(why *QuotaError) bool {
 // IsRefused reports whether t is the placeholder for a task that a quota has refused.
 func (t *NewTask) IsRefused() bool { return t.refusal != nil }
 
-// Refusal returns why a task's result has the code QuotaExceeded. It is only the code if the leader
-// did not foresee the refusal.
+// Refusal returns why a task's result has the code QuotaExceeded. If the leader did not foresee the
+// refusal, it returns that code itself.
 func (t *NewTask) Refusal() error {
 	if t.refusal == nil {
 		return QuotaExceeded
@@ -86,43 +91,56 @@ func (c *CreateBatch) Follow(lease LeaseRef) { c.follows = lease }
 
 // KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or
 // it replaces a task that is no smaller.
-func (m *Machine) KeyDecides(d *QuotaNeed, e *QuotaError) bool {
-	t, old := d.task, d.replaces
-	if t == nil || d.NewQueue != "" {
+func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
+	task := need.task
+	if task == nil || need.NewQueue != "" {
 		return false
 	}
-	if q := m.queueNames[t.Queue]; old == 0 && q != nil && t.UniqueKey != "" && t.RetryOf == 0 {
-		key := makeUniqueKey(q.number, t.UniqueKey)
-		old = m.holderOf(key)
-		if t.UniqueMode == UniqueReject || t.UniqueMode == UniqueReturn {
-			return old != 0
+
+	// Unless the command names the task that it replaces, the unique key may determine it.
+	replaced := need.replaces
+	queue := m.queueNames[task.Queue]
+	if replaced == 0 && queue != nil && task.UniqueKey != "" && task.RetryOf == 0 {
+		key := makeUniqueKey(queue.number, task.UniqueKey)
+		replaced = m.holderOf(key)
+		if task.UniqueMode == UniqueReject || task.UniqueMode == UniqueReturn {
+			return replaced != 0
 		}
-		if !m.hasKey(old, key) {
+		if !m.hasKey(replaced, key) {
 			return false
 		}
 	}
-	s := m.index.get(old)
-	if s == 0 || m.yieldsKey(m.tasks.at(s), t) {
+
+	slot := m.index.get(replaced)
+	if slot == 0 || m.yieldsKey(m.tasks.at(slot), task) {
 		return false
 	}
-	queue, c := m.measureTask(m.tasks.at(s))
-	has, needs := c.use(), t.use()
-	return MatchQueue(e.Pattern, queue) && needs.Of(e.Limit) <= has.Of(e.Limit)
+
+	// The replaced task makes room only if it is charged to the quota that is exceeded.
+	chargedQueue, charge := m.measureTask(m.tasks.at(slot))
+	freed := charge.use()
+	needed := task.use()
+	return MatchQueue(exceeded.Pattern, chargedQueue) &&
+		needed.Of(exceeded.Limit) <= freed.Of(exceeded.Limit)
 }
 
 // QuotaCharge returns what a live task adds to its quotas, and whether it is a child.
 func (m *Machine) QuotaCharge(id ID) (use QuotaUse, child bool) {
-	s := m.index.get(id)
-	return m.meter.chargeOf(s).use(), s != 0 && m.tasks.at(s).flags&flagChild != 0
+	slot := m.index.get(id)
+	use = m.meter.chargeOf(slot).use()
+	child = slot != 0 && m.tasks.at(slot).flags&flagChild != 0
+	return use, child
 }
 
 // AwaitsChild reports whether a live task has a child that has not ended.
 func (m *Machine) AwaitsChild(id ID) bool {
-	if s := m.index.get(id); s != 0 {
-		for _, e := range m.journalOf(m.tasks.at(s)).all() {
-			if e.kind() == EntryChild && e.state() == EntryPending {
-				return true
-			}
+	slot := m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	for _, entry := range m.journalOf(m.tasks.at(slot)).all() {
+		if entry.kind() == EntryChild && entry.state() == EntryPending {
+			return true
 		}
 	}
 	return false
@@ -131,8 +149,8 @@ func (m *Machine) AwaitsChild(id ID) bool {
 // QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run,
 // finish or remove work have no needs. Steps have none either, because they have run before they
 // are recorded. The leader paces them instead.
-func (m *Machine) QuotaNeeds(c Command, visit func(*QuotaNeed)) {
-	c.needs(&needWalk{m: m, visit: visit})
+func (m *Machine) QuotaNeeds(cmd Command, visit func(*QuotaNeed)) {
+	cmd.needs(&needWalk{m: m, visit: visit})
 }
 
 // needWalk computes the needs of one command, and passes them to visit.
@@ -145,170 +163,227 @@ type needWalk struct {
 	quotas   []*Quota
 	shape    [4]string
 	newQueue string
-	current  QuotaNeed
+
+	current QuotaNeed // the need that visit is called with
 }
 
-func (w *needWalk) yield(d QuotaNeed) {
-	if len(d.Quotas) > 0 || d.Kind == NeedFollowUp {
-		w.current = d
+// yield passes a need to visit, unless it concerns no quota and is not a follow-up.
+func (w *needWalk) yield(need QuotaNeed) {
+	if len(need.Quotas) > 0 || need.Kind == NeedFollowUp {
+		w.current = need
 		w.visit(&w.current)
 	}
 }
 
-// following returns d as the need of a follow-up, if the lease is held.
-func (w *needWalk) following(lease LeaseRef, d QuotaNeed) QuotaNeed {
+// following marks a need as that of a follow-up, if the lease is held, and returns it.
+func (w *needWalk) following(lease LeaseRef, need QuotaNeed) QuotaNeed {
 	if lease.ID == 0 {
-		return d
+		return need
 	}
-	if s := w.m.index.get(lease.ID); s != 0 && w.m.heldUnder(w.m.tasks.at(s), lease.Token) {
-		d.Kind, d.Parent = NeedFollowUp, lease.ID
+	slot := w.m.index.get(lease.ID)
+	if slot != 0 && w.m.heldUnder(w.m.tasks.at(slot), lease.Token) {
+		need.Kind = NeedFollowUp
+		need.Parent = lease.ID
 	}
-	return d
+	return need
 }
 
 // ofQueue returns the need of using a queue, which adds nothing unless the queue is new.
 func (w *needWalk) ofQueue(name string) QuotaNeed {
-	if q := w.m.queueNames[name]; q != nil {
-		return QuotaNeed{Quotas: q.quotas}
+	if queue := w.m.queueNames[name]; queue != nil {
+		return QuotaNeed{Quotas: queue.quotas}
 	}
 	return QuotaNeed{Quotas: w.m.quotas.matching(name), NewQueue: name}
 }
 
-func (w *needWalk) newTask(t *NewTask) QuotaNeed {
-	if t.Queue == refusedQueue {
+// newTask returns the need of enqueuing a task.
+func (w *needWalk) newTask(task *NewTask) QuotaNeed {
+	if task.Queue == refusedQueue {
 		return QuotaNeed{}
 	}
-	if t.Queue != w.queue {
-		d := w.ofQueue(t.Queue)
-		w.queue = t.Queue
-		w.quotas = d.Quotas
-		w.newQueue = d.NewQueue
+	if task.Queue != w.queue {
+		queueNeed := w.ofQueue(task.Queue)
+		w.queue = task.Queue
+		w.quotas = queueNeed.Quotas
+		w.newQueue = queueNeed.NewQueue
 	}
-	lease := t.follows
-	if b := w.m.batches.byID[t.Batch]; b != nil && w.m.addsToBatch(t.AddedBy, b) { // the right to the batch is sufficient
-		lease = t.AddedBy
+
+	// The right to add tasks to a batch is sufficient to make them follow-ups.
+	lease := task.follows
+	batch := w.m.batches.byID[task.Batch]
+	if batch != nil && w.m.addsToBatch(task.AddedBy, batch) {
+		lease = task.AddedBy
 	}
 	if len(w.quotas) == 0 {
 		return w.following(lease, QuotaNeed{})
 	}
-	memory := b2i(t.UniqueWindow > 0) * int(windowUse.MemoryBytes)
-	if shape := [...]string{t.Kind, t.FairKey, t.SingletonKey, t.StickyKey}; shape != w.shape {
-		w.shape, memory = shape, memory+shapeBytes
-		if keys := len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey); keys > 0 {
-			memory += dispatchKeysFootprint + laneFootprint + 2*keys
-		}
+
+	memory := w.noteShape(task)
+	if task.UniqueWindow > 0 {
+		memory += int(windowUse.MemoryBytes)
 	}
-	d := QuotaNeed{Quotas: w.quotas, Adds: t.use(), Tasks: 1, NewQueue: w.newQueue, task: t}
-	d.Adds.MemoryBytes += uint64(memory)
-	return w.following(lease, d)
+	need := QuotaNeed{
+		Quotas:   w.quotas,
+		Adds:     task.use(),
+		Tasks:    1,
+		NewQueue: w.newQueue,
+		task:     task,
+	}
+	need.Adds.MemoryBytes += uint64(memory)
+	return w.following(lease, need)
+}
+
+// noteShape remembers a task's kind and dispatch keys, and returns the memory that they are
+// estimated to need. Tasks share that memory, so it is 0 if the previous task had the same ones.
+func (w *needWalk) noteShape(task *NewTask) (memory int) {
+	shape := [...]string{task.Kind, task.FairKey, task.SingletonKey, task.StickyKey}
+	if shape == w.shape {
+		return 0
+	}
+	w.shape = shape
+
+	memory = shapeBytes
+	keyBytes := len(task.FairKey) + len(task.SingletonKey) + len(task.StickyKey)
+	if keyBytes > 0 {
+		memory += dispatchKeysFootprint + laneFootprint + 2*keyBytes
+	}
+	return memory
 }
 
 // use estimates the charge of a new task.
 func (t *NewTask) use() QuotaUse {
-	memory, payload := taskFootprint+chargeFootprint+b2i(t.UniqueKey != "")*uniqueFootprint, len(t.Payload)
-	memory += len(t.UniqueKey) + len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey) + len(t.TraceContext) +
-		(len(t.DependsOn)+len(t.Edges))*edgeFootprint + labelsSize(t.Labels) + labelsSize(t.Require) + t.OnFailure.Size() + t.Failure.Size()
+	memory := taskFootprint + chargeFootprint
+	if t.UniqueKey != "" {
+		memory += uniqueFootprint + len(t.UniqueKey)
+	}
+	memory += len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey) + len(t.TraceContext)
+	memory += (len(t.DependsOn) + len(t.Edges)) * edgeFootprint
+	memory += labelsSize(t.Labels) + labelsSize(t.Require)
+	memory += t.OnFailure.Size() + t.Failure.Size()
 	if t.GiveUpAfter != 0 || t.Cost != 0 {
 		memory += leadingColdBytes
 	}
+
+	payload := len(t.Payload)
 	for i := range t.Steps {
-		memory, payload = memory+entryHeader+len(t.Steps[i].Name), payload+len(t.Steps[i].Value)
+		memory += entryHeader + len(t.Steps[i].Name)
+		payload += len(t.Steps[i].Value)
 	}
 	return QuotaUse{MemoryBytes: uint64(memory), PayloadBytes: uint64(payload)}
 }
 
-func labelsSize(labels []Label) (n int) {
-	for _, l := range labels {
-		n += len(l.Key) + len(l.Value)
+func labelsSize(labels []Label) (size int) {
+	for _, label := range labels {
+		size += len(label.Key) + len(label.Value)
 	}
-	return n
+	return size
 }
 
-func (w *needWalk) imported(t *ImportedTask) {
-	n := t.NewTask
-	if t.State == DeadLetter {
-		n.Queue = first(t.Origin, n.Queue)
+// imported yields the need of importing a task. A dead letter is charged to the queue in which it
+// died; see measureTask.
+func (w *needWalk) imported(imported *ImportedTask) {
+	task := imported.NewTask
+	if imported.State == DeadLetter {
+		task.Queue = first(imported.Origin, task.Queue)
 	}
-	d := w.newTask(&n)
-	for i := range t.Errors {
-		d.Adds.MemoryBytes += uint64(len(t.Errors[i].Message))
+
+	need := w.newTask(&task)
+	for i := range imported.Errors {
+		need.Adds.MemoryBytes += uint64(len(imported.Errors[i].Message))
 	}
-	w.yield(d)
+	w.yield(need)
 }
 
+// child yields the need of the child that a journal write spawns, if there is one.
 func (w *needWalk) child(write *JournalWrite) {
 	if write.Child != nil && w.m.index.get(write.ID) != 0 {
-		d := w.newTask(write.Child)
-		d.Kind = NeedChild
-		d.separate = true
-		d.Parent = write.ID
-		w.yield(d)
+		need := w.newTask(write.Child)
+		need.Kind = NeedChild
+		need.separate = true
+		need.Parent = write.ID
+		w.yield(need)
 	}
 }
 
-func (w *needWalk) signal(c *Signal) {
+// signal yields the need of a signal: that of the task that it starts if it has no recipient, or
+// otherwise that of its journal entry.
+func (w *needWalk) signal(cmd *Signal) {
 	m := w.m
-	adds := QuotaUse{MemoryBytes: uint64(entryHeader + len(c.Name)), PayloadBytes: uint64(len(c.Payload))}
-	switch id := m.recipient(c); {
-	case id == 0 && c.Start != nil:
-		t := *c.Start
-		t.Queue, t.UniqueKey = c.Queue, c.UniqueKey
-		d := w.newTask(&t)
-		d.Adds.Add(adds)
-		d.templates = []*NewTask{c.Start}
-		w.yield(d)
-	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(c):
+	adds := QuotaUse{
+		MemoryBytes:  uint64(entryHeader + len(cmd.Name)),
+		PayloadBytes: uint64(len(cmd.Payload)),
+	}
+
+	switch id := m.recipient(cmd); {
+	case id == 0 && cmd.Start != nil:
+		task := *cmd.Start
+		task.Queue = cmd.Queue
+		task.UniqueKey = cmd.UniqueKey
+		need := w.newTask(&task)
+		need.Adds.Add(adds)
+		need.templates = []*NewTask{cmd.Start}
+		w.yield(need)
+	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(cmd):
 		w.entry(id, adds)
 	}
 }
 
 // entry yields the need of a value that a client adds to the journal of a task.
 func (w *needWalk) entry(id ID, adds QuotaUse) {
-	s := w.m.index.get(id)
-	if s == 0 {
+	slot := w.m.index.get(id)
+	if slot == 0 {
 		return
 	}
-	queue, _ := w.m.measureTask(w.m.tasks.at(s))
+	queue, _ := w.m.measureTask(w.m.tasks.at(slot))
 	if quotas := w.m.quotasOf(queue); len(quotas) > 0 {
 		w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 	}
 }
 
 // tick yields the needs of a due tick, unless it is going to create no task anyway.
-func (w *needWalk) tick(t *ScheduleTick) {
-	s := w.m.schedules.byName[t.Schedule]
-	if s == nil || t.Missed > 0 || len(w.m.quotasOfSchedule(s)) == 0 {
+func (w *needWalk) tick(tick *ScheduleTick) {
+	schedule := w.m.schedules.byName[tick.Schedule]
+	if schedule == nil || tick.Missed > 0 || len(w.m.quotasOfSchedule(schedule)) == 0 {
 		return
 	}
-	if s.policy.Overlap == OverlapSkip && len(s.live) > 0 && s.policy.Misfire != MisfireCatchUp {
+	policy := &schedule.policy
+	if policy.Overlap == OverlapSkip && len(schedule.live) > 0 && policy.Misfire != MisfireCatchUp {
 		return
 	}
-	yield := func(d QuotaNeed) {
-		d.Kind, d.tick = NeedTick, t
-		if !t.OverQuota {
-			w.yield(d)
+
+	// Refusing one of the needs refuses the tick, so the others are then omitted.
+	yield := func(need QuotaNeed) {
+		need.Kind = NeedTick
+		need.tick = tick
+		if !tick.OverQuota {
+			w.yield(need)
 		}
 	}
-	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(s.id)}) {
+	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(schedule.id)}) {
 		yield(w.ofQueue(name))
 	}
-	yield(w.ticks(t.Schedule, 1))
+	yield(w.ticks(tick.Schedule, 1))
 }
 
 // ticks returns the need of n ticks of a schedule.
 func (w *needWalk) ticks(name string, n uint64) QuotaNeed {
-	s := w.m.schedules.byName[name]
-	if s == nil {
+	schedule := w.m.schedules.byName[name]
+	if schedule == nil {
 		return QuotaNeed{}
 	}
-	tasks := n * uint64(max(s.groupSize, 1))
-	adds := QuotaUse{MemoryBytes: tasks * uint64(taskFootprint+chargeFootprint+len(s.name)), PayloadBytes: n * uint64(len(s.template))}
-	return QuotaNeed{Quotas: w.m.quotasOfSchedule(s), Adds: adds, Tasks: tasks}
+
+	tasks := n * uint64(max(schedule.groupSize, 1))
+	adds := QuotaUse{
+		MemoryBytes:  tasks * uint64(taskFootprint+chargeFootprint+len(schedule.name)),
+		PayloadBytes: n * uint64(len(schedule.template)),
+	}
+	return QuotaNeed{Quotas: w.m.quotasOfSchedule(schedule), Adds: adds, Tasks: tasks}
 }
 
-func (m *Machine) quotasOfSchedule(s *schedule) []*Quota {
-	if it := m.meter.items[itemKey{KindSchedule, uint64(s.id)}]; it != nil {
-		return m.meter.quotasOfItem(it)
+// quotasOfSchedule returns the quotas to which a schedule is charged.
+func (m *Machine) quotasOfSchedule(schedule *schedule) []*Quota {
+	if item := m.meter.items[itemKey{KindSchedule, uint64(schedule.id)}]; item != nil {
+		return m.meter.quotasOfItem(item)
 	}
 	return nil
 }
@@ -316,55 +391,78 @@ func (m *Machine) quotasOfSchedule(s *schedule) []*Quota {
 // change yields the needs of moving, editing or retrying a live task. A task that enters a quota
 // counts as a new one. Within a quota, only a larger payload needs space, and only the retry of a
 // dead letter counts toward the rate.
-func (w *needWalk) change(c *Correct) {
-	s := w.m.index.get(c.ID)
-	if s == 0 {
+func (w *needWalk) change(cmd *Correct) {
+	slot := w.m.index.get(cmd.ID)
+	if slot == 0 {
 		return
 	}
-	r := w.m.tasks.at(s)
-	queue, has := w.m.measureTask(r)
-	was, to := w.m.quotasOf(queue), QuotaNeed{}
-	to.Quotas = was
-	if c.Queue != "" {
-		to = w.ofQueue(c.Queue)
+	rec := w.m.tasks.at(slot)
+	queue, charge := w.m.measureTask(rec)
+	current := w.m.quotasOf(queue)
+
+	// need is what the change adds to each quota of the task's new queue.
+	need := QuotaNeed{Quotas: current}
+	if cmd.Queue != "" {
+		need = w.ofQueue(cmd.Queue)
 	}
-	entered := quotasExcept(to.Quotas, was)
-	if c.SetPayload && len(c.Payload) > int(r.payloadLen) {
-		to.Adds.PayloadBytes = uint64(len(c.Payload)) - uint64(r.payloadLen)
+	if cmd.SetPayload && len(cmd.Payload) > int(rec.payloadLen) {
+		need.Adds.PayloadBytes = uint64(len(cmd.Payload)) - uint64(rec.payloadLen)
 	}
-	enters := QuotaNeed{Quotas: entered, Adds: has.use(), Tasks: 1, NewQueue: to.NewQueue}
-	enters.Adds.Add(to.Adds)
-	w.yield(enters)
-	to.Quotas, to.Tasks = quotasExcept(to.Quotas, entered), uint64(b2i(c.Retry && r.state == DeadLetter))
-	w.yield(to)
+
+	// The quotas that the task enters are also charged for the task itself.
+	entered := quotasExcept(need.Quotas, current)
+	entering := QuotaNeed{Quotas: entered, Adds: charge.use(), Tasks: 1, NewQueue: need.NewQueue}
+	entering.Adds.Add(need.Adds)
+	w.yield(entering)
+
+	need.Quotas = quotasExcept(need.Quotas, entered)
+	if cmd.Retry && rec.state == DeadLetter {
+		need.Tasks = 1
+	}
+	w.yield(need)
 }
 
-func (w *needWalk) settings(c *SetQueue) {
-	d := w.ofQueue(c.Queue)
-	if c.Fields&FieldFairWeights != 0 {
-		grows := weightsFootprint(c.Settings.FairWeights)
-		if q := w.m.queueNames[c.Queue]; q != nil {
-			grows -= weightsFootprint(q.settings.FairWeights)
+// settings yields the needs of SetQueue: the queue, the growth of its fair weights, and its dead
+// letter queue.
+func (w *needWalk) settings(cmd *SetQueue) {
+	need := w.ofQueue(cmd.Queue)
+	if cmd.Fields&FieldFairWeights != 0 {
+		growth := weightsFootprint(cmd.Settings.FairWeights)
+		if queue := w.m.queueNames[cmd.Queue]; queue != nil {
+			growth -= weightsFootprint(queue.settings.FairWeights)
 		}
-		d.Adds.MemoryBytes = uint64(max(grows, 0))
+		need.Adds.MemoryBytes = uint64(max(growth, 0))
 	}
-	w.yield(d)
-	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
+	w.yield(need)
+
+	dead := cmd.Settings.DeadLetterQueue
+	if cmd.Fields&FieldDeadLetterQueue != 0 && dead != "" {
 		w.yield(w.ofQueue(dead))
 	}
 }
 
-func (w *needWalk) schedule(c *PutSchedule) {
-	quotas := w.m.quotasOfAll((&Schedule{Template: c.Template, Group: c.Group}).Queues())
+// schedule yields the needs of creating or updating a schedule. A quota that already has the
+// schedule is charged only for its growth.
+func (w *needWalk) schedule(cmd *PutSchedule) {
+	updated := Schedule{Template: cmd.Template, Group: cmd.Group}
+	quotas := w.m.quotasOfAll(updated.Queues())
 	if len(quotas) == 0 {
 		return
 	}
-	size, entered := len(c.appendTemplate(nil))+len(c.Name)+len(c.Spec.Expression), quotas
-	if s := w.m.schedules.byName[c.Name]; s != nil {
-		entered = quotasExcept(quotas, w.m.quotasOfSchedule(s))
-		w.yield(QuotaNeed{Quotas: quotasExcept(quotas, entered), Adds: QuotaUse{MemoryBytes: uint64(max(size-s.size(), 0))}})
+	size := len(cmd.appendTemplate(nil)) + len(cmd.Name) + len(cmd.Spec.Expression)
+
+	entered := quotas
+	if existing := w.m.schedules.byName[cmd.Name]; existing != nil {
+		entered = quotasExcept(quotas, w.m.quotasOfSchedule(existing))
+		w.yield(QuotaNeed{
+			Quotas: quotasExcept(quotas, entered),
+			Adds:   QuotaUse{MemoryBytes: uint64(max(size-existing.size(), 0))},
+		})
 	}
-	w.yield(QuotaNeed{Quotas: entered, Adds: QuotaUse{MemoryBytes: uint64(scheduleFootprint + size), Schedules: 1}})
+	w.yield(QuotaNeed{
+		Quotas: entered,
+		Adds:   QuotaUse{MemoryBytes: uint64(scheduleFootprint + size), Schedules: 1},
+	})
 }
 
 func quotasExcept(list, except []*Quota) []*Quota {
@@ -378,26 +476,28 @@ func quotasExcept(list, except []*Quota) []*Quota {
 const NewQueueFootprint = queueFootprint
 
 // JournalBytes returns the size of a queue's journals. It is 0 for a queue without max_bytes.
-func (m *Machine) JournalBytes(queue string) uint64 {
-	if q := m.queueNames[queue]; q == nil || q.settings.MaxBytes == 0 {
+func (m *Machine) JournalBytes(name string) uint64 {
+	if queue := m.queueNames[name]; queue == nil || queue.settings.MaxBytes == 0 {
 		return 0
 	}
-	if n := m.meter.byName[queue]; n != 0 {
-		return m.meter.accounts[n].journals
+	if account := m.meter.byName[name]; account != 0 {
+		return m.meter.accounts[account].journals
 	}
 	return 0
 }
 
 // ByteLimits yields the limits on memory and payloads that apply to an existing queue.
-func (m *Machine) ByteLimits(queue string) iter.Seq[QuotaError] {
+func (m *Machine) ByteLimits(name string) iter.Seq[QuotaError] {
 	return func(yield func(QuotaError) bool) {
-		q := m.queueNames[queue]
-		if q == nil {
+		queue := m.queueNames[name]
+		if queue == nil {
 			return
 		}
-		for _, quota := range q.quotas {
+
+		for _, quota := range queue.quotas {
 			for _, limit := range [...]QuotaLimit{LimitMemory, LimitPayloads} {
-				if e := quota.Describe(limit); e.Max != 0 && !yield(e) {
+				described := quota.Describe(limit)
+				if described.Max != 0 && !yield(described) {
 					return
 				}
 			}
@@ -408,9 +508,9 @@ func (m *Machine) ByteLimits(queue string) iter.Seq[QuotaError] {
 // FullestQuota returns the queue's memory or payload limit with the highest percentage used, or
 // false if it has no such limit.
 func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
-	for e := range m.ByteLimits(queue) {
-		if !ok || e.Percent() > fullest.Percent() {
-			fullest, ok = e, true
+	for limit := range m.ByteLimits(queue) {
+		if !ok || limit.Percent() > fullest.Percent() {
+			fullest, ok = limit, true
 		}
 	}
 	return fullest, ok
