@@ -1,11 +1,17 @@
 package task
 
+// This file applies the commands with which an operator changes individual tasks: Replace, Delete,
+// DeleteFinished, Reset, ResetQuiet, Reschedule and Move. command.go declares them.
+//
+// The methods cancel, retry and delete each change one task. Bulk operations (operation.go) use
+// them too.
+
 // cancel cancels a live task, and revokes its lease if it is running.
-func (m *Machine) cancel(s slot, r *record) Code {
-	if r.state == Running {
-		m.revoke(r, RevokedCancelled)
+func (m *Machine) cancel(slot slot, rec *record) Code {
+	if rec.state == Running {
+		m.revoke(rec, RevokedCancelled)
 	}
-	m.toFinished(s, r, Cancelled, ReasonCancelled, nil)
+	m.toFinished(slot, rec, Cancelled, ReasonCancelled, nil)
 	return OK
 }
 
@@ -14,33 +20,37 @@ func (c *Replace) level() uint32   { return max(LevelReplace, c.Task.level()) }
 func (*Replace) creates() creation { return creation{} }
 
 func (c *Replace) needs(w *needWalk) {
-	d := w.newTask(&c.Task)
-	d.replaces = c.ID
-	w.yield(d)
+	need := w.newTask(&c.Task)
+	need.replaces = c.ID
+	w.yield(need)
 }
 
 // apply enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and
 // blocked tasks are refused.
 func (c *Replace) apply(m *Machine) Result {
-	s := m.index.get(c.ID)
-	if s == 0 {
+	slot := m.index.get(c.ID)
+	if slot == 0 {
 		return Result{Items: []Item{{ID: c.ID, Code: NotLive}}}
 	}
-	r := m.tasks.at(s)
-	if r.state == Running || r.state == Blocked {
-		return Result{Items: []Item{{ID: c.ID, Code: WrongState, State: r.state}}}
+	rec := m.tasks.at(slot)
+	if rec.state == Running || rec.state == Blocked {
+		return Result{Items: []Item{{ID: c.ID, Code: WrongState, State: rec.state}}}
 	}
-	if r.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
-		code := m.amend(s, r, &c.Task)
-		return Result{Items: []Item{{ID: c.ID, Code: code, State: r.state}}}
+
+	// A task that a workflow or batch counts is changed in place, so that it keeps its ID.
+	if rec.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
+		code := m.amend(slot, rec, &c.Task)
+		return Result{Items: []Item{{ID: c.ID, Code: code, State: rec.state}}}
 	}
+
 	if _, code := m.resolveParents(&c.Task); code == ResolveAgain {
 		return Result{Code: ResolveAgain}
 	}
 	item := m.accept(&c.Task)
 	if item.Code == OK {
-		if s := m.index.get(c.ID); s != 0 { // the new task may already have replaced the old one through its unique key
-			m.toFinished(s, m.tasks.at(s), Cancelled, ReasonCancelled, nil)
+		// The new task may already have replaced the old one through its unique key.
+		if slot := m.index.get(c.ID); slot != 0 {
+			m.toFinished(slot, m.tasks.at(slot), Cancelled, ReasonCancelled, nil)
 		}
 	}
 	return Result{Items: []Item{item}}
@@ -49,90 +59,110 @@ func (c *Replace) apply(m *Machine) Result {
 // amend copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead
 // letter, and makes it runnable. The amended task keeps its ID, so it stays in its workflow and
 // batch.
-func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
-	q, code := m.queueFor(to.Queue)
+func (m *Machine) amend(slot slot, rec *record, to *NewTask) Code {
+	queue, code := m.queueFor(to.Queue)
 	switch {
 	case code != OK:
 		return code
-	case q.mode == QueueDraining && q != m.queueOf(r):
+	case queue.mode == QueueDraining && queue != m.queueOf(rec):
 		return Draining
-	case !q.admitsPayload(r, len(to.Payload)):
+	case !queue.admitsPayload(rec, len(to.Payload)):
 		return QueueFull
 	}
-	if q != m.queueOf(r) {
-		if code := m.moveTo(s, r, q); code != OK {
+
+	if queue != m.queueOf(rec) {
+		if code := m.moveTo(slot, rec, queue); code != OK {
 			return code
 		}
 	}
-	m.leave(s, r)
-	m.tasks.reshape(r, func(s *shape) {
-		s.priority, s.timeout = to.Priority, 0
-		if timeout := first(to.Timeout, q.settings.Timeout); timeout > 0 {
-			s.timeout = uint64(max(timeout/1000, 1))
+
+	m.leave(slot, rec)
+	m.tasks.reshape(rec, func(shape *shape) {
+		shape.priority = to.Priority
+		shape.timeout = 0
+		if timeout := first(to.Timeout, queue.settings.Timeout); timeout > 0 {
+			shape.timeout = uint64(max(timeout/millisecond, 1))
 		}
 	})
-	m.replacePayload(q, r, to.Payload)
-	if r.state == Pending {
-		m.placeLast(r)
-		m.transit(s, r, Pending)
+	m.replacePayload(queue, rec, to.Payload)
+
+	if rec.state == Pending {
+		m.placeLast(rec)
+		m.transit(slot, rec, Pending)
 		return OK
 	}
-	return m.retry(s, r)
+	return m.retry(slot, rec)
 }
 
 // retry makes a scheduled task pending, or restarts a dead letter with its attempt counters reset.
-func (m *Machine) retry(s slot, r *record) Code { return m.retryWith(s, r, m.reopenFailures) }
+func (m *Machine) retry(slot slot, rec *record) Code {
+	return m.retryWith(slot, rec, m.reopenFailures)
+}
 
 // retryWith is retry with the function that changes the journal of a dead letter.
-func (m *Machine) retryWith(s slot, r *record, reopen func(slot, *record)) Code {
-	if m.isSuspended(r) {
+func (m *Machine) retryWith(slot slot, rec *record, reopen func(slot, *record)) Code {
+	if m.isSuspended(rec) {
 		return TaskSuspended
 	}
-	switch r.state {
+
+	switch rec.state {
 	case Pending:
 		return OK
 	case Scheduled:
-		m.toPending(s, r)
+		m.toPending(slot, rec)
 		return OK
 	case DeadLetter:
-		m.touch(s, r)
-		x := m.tasks.extend(r)
-		x.attempt = 0
-		x.deaths = 0
-		x.reason = NoReason
-		m.resetFailures(r)
-		if x.expires <= m.now {
-			x.expires = 0
-		}
-		if m.hasGivenUp(r) {
-			m.restartGiveUp(s, r, 0, m.now, 0)
-		}
-		m.setBaseline(r, 0)
-		m.clearLostLeases(r)
-		m.dropKeptKey(s, r)
-		m.dropPassedDeadline(r)
-		m.childRetried(r)
-		reopen(s, r)
-		cold := m.coldOf(r)
-		changed := m.returnToOrigin(r, &cold)
-		m.retakeUnique(r, &cold)
-		waits := m.retriedParents(&cold)
-		if len(cold.waits)+len(waits) > 0 {
-			cold.waits, changed = waits, true
-		}
-		if changed {
-			m.setCold(r, cold)
-		}
-		if len(waits) > 0 {
-			x.at = 0
-			m.await(r.id, waits)
-			m.transit(s, r, Blocked)
-			return OK
-		}
-		m.toPending(s, r)
+		m.restartDeadLetter(slot, rec, reopen)
 		return OK
 	}
 	return WrongState
+}
+
+// restartDeadLetter resets the attempts of a dead letter and makes it pending, or blocked if it
+// must wait for parents that were retried too.
+func (m *Machine) restartDeadLetter(slot slot, rec *record, reopen func(slot, *record)) {
+	m.touch(slot, rec)
+	extra := m.tasks.extend(rec)
+	extra.attempt = 0
+	extra.deaths = 0
+	extra.reason = NoReason
+	m.resetFailures(rec)
+
+	// A time limit that has passed would end the task again at once.
+	if extra.expires <= m.now {
+		extra.expires = 0
+	}
+	if m.hasGivenUp(rec) {
+		m.restartGiveUp(slot, rec, 0 /* period */, m.now, 0 /* delay */)
+	}
+
+	m.setBaseline(rec, 0)
+	m.clearLostLeases(rec)
+	m.dropKeptKey(slot, rec)
+	m.dropPassedDeadline(rec)
+	m.childRetried(rec)
+	reopen(slot, rec)
+
+	// The calls above may store the cold fields, so the copy is decoded after them.
+	cold := m.coldOf(rec)
+	changed := m.returnToOrigin(rec, &cold)
+	m.retakeUnique(rec, &cold)
+	waits := m.retriedParents(&cold)
+	if len(cold.waits)+len(waits) > 0 {
+		cold.waits = waits
+		changed = true
+	}
+	if changed {
+		m.setCold(rec, cold)
+	}
+
+	if len(waits) == 0 {
+		m.toPending(slot, rec)
+		return
+	}
+	extra.at = 0
+	m.await(rec.id, waits)
+	m.transit(slot, rec, Blocked)
 }
 
 func (*Delete) opcode() opcode    { return opDelete }
@@ -141,18 +171,21 @@ func (*Delete) creates() creation { return creation{} }
 func (*Delete) needs(*needWalk)   {}
 
 func (c *Delete) apply(m *Machine) Result {
-	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
+	return m.applyToTasks(c.IDs, None, func(slot slot, rec *record) Code {
+		return m.delete(slot, rec, c.Only)
+	})
 }
 
 // delete removes a task without adding it to the history. It refuses a running task. If the
 // argument only is not None, it also refuses a task in any other state.
-func (m *Machine) delete(s slot, r *record, only State) Code {
-	if r.state == Running || only != None && r.state != only {
+func (m *Machine) delete(slot slot, rec *record, only State) Code {
+	inOtherState := only != None && rec.state != only
+	if rec.state == Running || inOtherState {
 		return WrongState
 	}
-	m.queueOf(r).deleted++
-	m.leave(s, r)
-	m.transit(s, r, None)
+	m.queueOf(rec).deleted++
+	m.leave(slot, rec)
+	m.transit(slot, rec, None)
 	return OK
 }
 
@@ -164,13 +197,14 @@ func (*Reset) needs(*needWalk)   {}
 func (c *Reset) apply(m *Machine) Result { return m.applyToTasks(c.IDs, None, m.reset) }
 
 // reset revokes the lease of a running task and requeues it without counting the attempt.
-func (m *Machine) reset(s slot, r *record) Code {
-	if r.state != Running {
+func (m *Machine) reset(slot slot, rec *record) Code {
+	if rec.state != Running {
 		return WrongState
 	}
-	m.revoke(r, RevokedReset)
-	if !m.cancelIfStopping(s, r) {
-		m.requeue(s, r)
+	m.revoke(rec, RevokedReset)
+	cancelled := m.cancelIfStopping(slot, rec)
+	if !cancelled {
+		m.requeue(slot, rec)
 	}
 	return OK
 }
@@ -182,20 +216,31 @@ func (*DeleteFinished) needs(*needWalk)   {}
 
 func (c *DeleteFinished) apply(m *Machine) Result {
 	items := make([]Item, len(c.Refs))
-	for i, f := range c.Refs {
-		items[i].ID = f.ID
-		if int(f.Queue) >= len(m.queues) || f.Queue == 0 {
-			items[i].Code = NotLive
-			continue
-		}
-		q := m.queues[f.Queue]
-		if f.Sequence < q.history.first || f.Sequence >= q.history.next || m.level >= levelEraseOnce && !q.history.erase(f.Sequence) {
-			items[i].Code = NotLive
-			continue
-		}
-		m.eraseFinished(q, f)
+	for i, finished := range c.Refs {
+		items[i] = Item{ID: finished.ID, Code: m.deleteFinished(finished)}
 	}
 	return Result{Items: items}
+}
+
+// deleteFinished removes one task from the history. It returns NotLive if the task is not there.
+func (m *Machine) deleteFinished(finished FinishedRef) Code {
+	if int(finished.Queue) >= len(m.queues) || finished.Queue == 0 {
+		return NotLive
+	}
+	queue := m.queues[finished.Queue]
+	if finished.Sequence < queue.history.first || finished.Sequence >= queue.history.next {
+		return NotLive
+	}
+
+	// Below levelEraseOnce, a task that is deleted twice is counted twice.
+	if m.level >= levelEraseOnce {
+		erased := queue.history.erase(finished.Sequence)
+		if !erased {
+			return NotLive
+		}
+	}
+	m.eraseFinished(queue, finished)
+	return OK
 }
 
 func (*Reschedule) opcode() opcode    { return opReschedule }
@@ -204,43 +249,52 @@ func (*Reschedule) creates() creation { return creation{} }
 func (*Reschedule) needs(*needWalk)   {}
 
 func (c *Reschedule) apply(m *Machine) Result {
-	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
-		if m.isSuspended(r) {
-			return m.rescheduleSleep(s, r, c)
-		}
-		if r.state != Scheduled && r.state != Pending {
-			return WrongState
-		}
-		at := m.tasks.extra(r).at
-		if r.state == Pending { // at is the end of a sticky reservation, not a run time
-			at = 0
-		}
-		if !c.KeepTime {
-			at = c.RunAt
-			if c.Delay > 0 {
-				at = after(m.now, c.Delay)
-			}
-		}
-		m.leave(s, r)
-		m.moveExpiry(r, at)
-		if !c.KeepTime {
-			m.moveGiveUp(s, r, at, c.Delay)
-		}
-		if !c.KeepTime && at > m.now {
-			m.noteBasis(r, c.Delay, basisLater)
-		}
-		if c.Priority != KeepPriority {
-			m.tasks.reshape(r, func(s *shape) { s.priority = c.Priority })
-		}
-		if at > m.now {
-			m.tasks.setAt(r, at)
-			m.transit(s, r, Scheduled)
-			return OK
-		}
-		m.placeLast(r)
-		m.transit(s, r, Pending)
-		return OK
+	return m.applyToTasks([]ID{c.ID}, None, func(slot slot, rec *record) Code {
+		return m.reschedule(slot, rec, c)
 	})
+}
+
+// reschedule changes the run time or priority of a scheduled or pending task. For a suspended task,
+// see rescheduleSleep.
+func (m *Machine) reschedule(slot slot, rec *record, cmd *Reschedule) Code {
+	if m.isSuspended(rec) {
+		return m.rescheduleSleep(slot, rec, cmd)
+	}
+	if rec.state != Scheduled && rec.state != Pending {
+		return WrongState
+	}
+
+	runAt := m.tasks.extra(rec).at
+	if rec.state == Pending {
+		runAt = 0 // its extra.at is the end of a sticky reservation, not a run time
+	}
+	if !cmd.KeepTime {
+		runAt = cmd.RunAt
+		if cmd.Delay > 0 {
+			runAt = after(m.now, cmd.Delay)
+		}
+	}
+
+	m.leave(slot, rec)
+	m.moveExpiry(rec, runAt)
+	if !cmd.KeepTime {
+		m.moveGiveUp(slot, rec, runAt, cmd.Delay)
+		if runAt > m.now {
+			m.noteBasis(rec, cmd.Delay, basisLater)
+		}
+	}
+	if cmd.Priority != KeepPriority {
+		m.tasks.reshape(rec, func(shape *shape) { shape.priority = cmd.Priority })
+	}
+
+	if runAt > m.now {
+		m.tasks.setAt(rec, runAt)
+		m.transit(slot, rec, Scheduled)
+		return OK
+	}
+	m.placeLast(rec)
+	m.transit(slot, rec, Pending)
+	return OK
 }
 
 func (*Move) opcode() opcode    { return opMove }
@@ -255,63 +309,84 @@ func (c *Move) needs(w *needWalk) {
 
 // apply moves waiting tasks and dead letters to another queue.
 func (c *Move) apply(m *Machine) Result {
-	q, code := m.queueFor(c.Queue)
+	queue, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
 	}
-	if q.mode == QueueDraining {
+	if queue.mode == QueueDraining {
 		return Result{Code: Draining}
 	}
-	carriers := m.movedCarriers(c.IDs, q)
-	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code {
-		if r.state == Running {
+
+	carriers := m.movedCarriers(c.IDs, queue)
+	return m.applyToTasks(c.IDs, None, func(slot slot, rec *record) Code {
+		if rec.state == Running {
 			return WrongState
 		}
-		if m.queueOf(r) == q {
+		if m.queueOf(rec) == queue {
 			return OK
 		}
-		return m.moveCarrying(s, r, q, carriers[r.id])
+		return m.moveCarrying(slot, rec, queue, carriers[rec.id])
 	})
 }
 
-func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
-	return m.moveCarrying(s, r, q, m.carriesKey(r, q))
+// moveTo moves a single task to another queue.
+func (m *Machine) moveTo(slot slot, rec *record, queue *queue) Code {
+	return m.moveCarrying(slot, rec, queue, m.carriesKey(rec, queue))
 }
 
-// moveCarrying moves a task to q, where it holds its ordered key if carries is true.
-func (m *Machine) moveCarrying(s slot, r *record, q *queue, carries bool) Code {
-	m.touch(s, r)
-	if r.flags&flagUnique != 0 {
-		c := m.coldOf(r)
-		key, old := makeUniqueKey(q.number, c.uniqueKey), makeUniqueKey(m.tasks.shape(r).queue, c.uniqueKey)
-		if resp, _, free := m.claim(key, UniqueReject); !free && (resp.ID != r.id || m.level < levelMoveKeepsWindow) {
-			return resp.Code
+// moveCarrying moves a task to another queue, where it holds its ordered key if carries is true.
+func (m *Machine) moveCarrying(slot slot, rec *record, queue *queue, carries bool) Code {
+	m.touch(slot, rec)
+	if rec.flags&flagUnique != 0 {
+		if code := m.moveUniqueKey(rec, queue); code != OK {
+			return code
 		}
-		if m.unique[old].until <= m.now || m.level < levelMoveKeepsWindow { // otherwise the window continues in the original queue
-			m.dropKey(old)
-		}
-		m.dirty.markUnique(old)
-		m.takeKey(q, key, r.id, c.windowEnd(r.enqueued)-m.now)
 	}
-	if r.state == Pending {
-		m.unlink(r)
+
+	if rec.state == Pending {
+		m.unlink(rec)
 	}
-	m.releaseSingleton(r, None)
-	m.clearOrigin(r)
-	m.leaveStreak(r, q)
-	m.changeQueue(r, q)
+	m.releaseSingleton(rec, None)
+	m.clearOrigin(rec)
+	m.leaveStreak(rec, queue)
+	m.changeQueue(rec, queue)
 	if carries {
-		m.holdCarriedKey(r)
+		m.holdCarriedKey(rec)
 	}
-	if m.needsNewRank(r, None, r.state) {
-		m.rerank(r, false)
+	if m.needsNewRank(rec, None, rec.state) {
+		m.rerank(rec, false /* again */)
 	}
-	if r.state == Pending {
-		m.placeLast(r)
-		m.link(s, r)
-		m.timers.set(s, m.deadline(r))
-		m.announce(q)
+
+	if rec.state == Pending {
+		m.placeLast(rec)
+		m.link(slot, rec)
+		m.timers.set(slot, m.deadline(rec))
+		m.announce(queue)
 	}
+	return OK
+}
+
+// moveUniqueKey gives a task its unique key in the queue to which it is about to move. If the key
+// is taken there, it changes nothing and returns the code of the refusal.
+func (m *Machine) moveUniqueKey(rec *record, to *queue) Code {
+	cold := m.coldOf(rec)
+	newKey := makeUniqueKey(to.number, cold.uniqueKey)
+	oldKey := makeUniqueKey(m.tasks.shape(rec).queue, cold.uniqueKey)
+	keepsWindow := m.level >= levelMoveKeepsWindow
+
+	// A task may move back to a queue in which its own window continues.
+	resp, _, free := m.claim(newKey, UniqueReject)
+	movesBack := keepsWindow && resp.ID == rec.id
+	if !free && !movesBack {
+		return resp.Code
+	}
+
+	windowContinues := keepsWindow && m.unique[oldKey].until > m.now
+	if !windowContinues {
+		m.dropKey(oldKey)
+	}
+	m.dirty.markUnique(oldKey)
+	m.takeKey(to, newKey, rec.id, cold.windowEnd(rec.enqueued)-m.now)
 	return OK
 }
 
@@ -321,15 +396,18 @@ func (*ResetQuiet) creates() creation { return creation{} }
 func (*ResetQuiet) needs(*needWalk)   {}
 
 func (c *ResetQuiet) apply(m *Machine) Result {
-	return m.applyToTasks(c.IDs, None, func(s slot, r *record) Code {
-		if r.state == Running && m.lastProgress(r) >= c.Before {
+	return m.applyToTasks(c.IDs, None, func(slot slot, rec *record) Code {
+		if rec.state == Running && m.lastProgress(rec) >= c.Before {
 			return WrongState
 		}
-		return m.reset(s, r)
+		return m.reset(slot, rec)
 	})
 }
 
 // lastProgress returns when a running task last started, reported progress or wrote to its journal.
-func (m *Machine) lastProgress(r *record) Time {
-	return max(m.tasks.extra(r).started, m.coldOf(r).progress.At, m.journalOf(r).time(journalWrittenAt))
+func (m *Machine) lastProgress(rec *record) Time {
+	started := m.tasks.extra(rec).started
+	reported := m.coldOf(rec).progress.At
+	written := m.journalOf(rec).time(journalWrittenAt)
+	return max(started, reported, written)
 }

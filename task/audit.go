@@ -10,6 +10,14 @@ import (
 	"strings"
 )
 
+// The audit log records who performed which action. It is part of the replicated state, and a
+// record is added by the same log entry as the change that it describes: Audited wraps one command,
+// and AuditGroup covers several.
+//
+// The records form a hash chain. Each is stored with the hash of its predecessor, so that
+// VerifyAudit detects a record that was changed or omitted. audit_reserve.go drops the oldest
+// records at the limits of the log.
+
 // AuditNote describes who performed which action. Reason is truncated to 1 KiB and the other fields
 // to 256 bytes. From LevelAuditTargets on, Target may have 16 KiB.
 type AuditNote struct {
@@ -42,12 +50,15 @@ type AuditRecord struct {
 	Position Position // the end of the action's log entry
 	Time     Time
 	AuditNote
+
 	// Code is the command's result. It is OK if any part of the command succeeded.
 	Code    Code
 	Changed uint32 // number of tasks or other records changed
+
 	// Hash is the SHA-256 of the previous record's hash and this record. Changing or omitting a
 	// record changes all later hashes.
 	Hash [sha256.Size]byte
+
 	// Kept marks a record in the reserve. Only such a record has PreviousHash, because its
 	// predecessor may be gone.
 	Kept         bool
@@ -83,33 +94,36 @@ type audit struct {
 	scopes uint64       // the sum of scopeHash over entries and kept
 }
 
+// auditEntry is an encoded record, with the fields that are needed without decoding it.
 type auditEntry struct {
 	at        Time
 	value     []byte // immutable
 	hashed    int    // length of the part of value that the record's hash covers
 	team      Team
 	scopeHash uint64 // covers the record's team and queues in the state hash; 0 if it has none
-	seal      bool
+	seal      bool   // the record is a seal; see audit_reserve.go
 }
 
 // newAuditEntry returns the entry for a record and its stored value.
-func newAuditEntry(r *AuditRecord, value []byte) auditEntry {
-	scope := r.appendScope(nil)
-	e := auditEntry{
-		at:     r.Time,
+func newAuditEntry(record *AuditRecord, value []byte) auditEntry {
+	scope := record.appendScope(nil)
+	entry := auditEntry{
+		at:     record.Time,
 		value:  value,
-		hashed: len(value) - len(scope) - b2i(r.Kept),
-		team:   Team(strings.Clone(string(r.Team))),
-		seal:   r.Action == sealAction,
+		hashed: len(value) - len(scope) - b2i(record.Kept),
+		team:   Team(strings.Clone(string(record.Team))),
+		seal:   record.Action == sealAction,
 	}
+
 	if len(scope) > 0 {
-		e.scopeHash = hashOf(r.Sequence, scope)
+		entry.scopeHash = hashOf(record.Sequence, scope)
 	}
-	return e
+	return entry
 }
 
 func newAudit() audit { return audit{first: 1, saved: 1} }
 
+// end returns the sequence that the next record gets.
 func (a *audit) end() uint64 { return a.first + uint64(len(a.entries)) }
 
 func (*Audited) opcode() opcode  { return opAudited }
@@ -130,52 +144,69 @@ func (c *Audited) needs(w *needWalk) {
 
 // apply executes the command and adds its audit record.
 func (c *Audited) apply(m *Machine) Result {
-	r := AuditRecord{Sequence: m.audit.end(), Position: EndOf(m.events.index), Time: m.now, AuditNote: c.Note}
-	var res Result
-	if c.Command != nil {
-		if q, ok := c.Command.(*Request); ok && m.HasResponse(q) {
-			return q.apply(m)
-		}
-		s, ok := Inner(c.Command).(setting)
-		noOp := ok && s.isNoOp(m)
-		m.action = &c.Note
-		res = m.execute(c.Command)
-		m.action = nil
-		if res.Code == ResolveAgain {
-			return res
-		}
-		r.Code, r.Changed = res.summary(Inner(c.Command))
-		if noOp {
-			r.Changed = 0
-		}
+	record := AuditRecord{
+		Sequence:  m.audit.end(),
+		Position:  EndOf(m.events.index),
+		Time:      m.now,
+		AuditNote: c.Note,
 	}
-	m.addAudit(r)
-	return res
+	if c.Command == nil {
+		m.addAudit(record)
+		return Result{}
+	}
+
+	// A retried request was recorded when it was first applied.
+	if request, ok := c.Command.(*Request); ok && m.HasResponse(request) {
+		return request.apply(m)
+	}
+
+	// Only the state before the command shows whether a setting was already in effect.
+	setting, ok := Inner(c.Command).(setting)
+	noOp := ok && setting.isNoOp(m)
+
+	m.action = &c.Note
+	result := m.execute(c.Command)
+	m.action = nil
+	if result.Code == ResolveAgain {
+		return result
+	}
+
+	record.Code, record.Changed = result.summary(Inner(c.Command))
+	if noOp {
+		record.Changed = 0
+	}
+	m.addAudit(record)
+	return result
 }
 
-func (m *Machine) addAudit(r AuditRecord) {
-	for _, text := range []*string{&r.Who, &r.From, &r.Action, &r.Outcome} {
+// addAudit truncates the texts of a record, appends it, and trims the log to its limits.
+func (m *Machine) addAudit(record AuditRecord) {
+	for _, text := range []*string{&record.Who, &record.From, &record.Action, &record.Outcome} {
 		*text = truncateText(*text, maxAuditText)
 	}
-	r.Target, r.Reason = truncateText(r.Target, m.auditTargetLimit()), truncateText(r.Reason, maxAuditReason)
-	r.Team = Team(truncateText(string(r.Team), maxAuditText))
-	if len(r.Queues) > MaxAuditQueues {
-		r.Queues = ""
+	record.Target = truncateText(record.Target, m.auditTargetLimit())
+	record.Reason = truncateText(record.Reason, maxAuditReason)
+
+	record.Team = Team(truncateText(string(record.Team), maxAuditText))
+	if len(record.Queues) > MaxAuditQueues {
+		record.Queues = ""
 	}
 	if m.level < levelTeams {
-		r.Team = ""
-		r.Queues = ""
+		record.Team = ""
+		record.Queues = ""
 	}
-	m.appendAudit(r)
+
+	m.appendAudit(record)
 	m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
 }
 
-func (m *Machine) appendAudit(r AuditRecord) {
-	value := r.append(nil, m.audit.last)
-	value = r.appendScope(value)
-	e := newAuditEntry(&r, value)
-	m.audit.add(e)
-	m.dirty.bytes += len(e.value)
+// appendAudit appends a record to the chain as it is.
+func (m *Machine) appendAudit(record AuditRecord) {
+	value := record.append(nil, m.audit.last)
+	value = record.appendScope(value)
+	entry := newAuditEntry(&record, value)
+	m.audit.add(entry)
+	m.dirty.bytes += len(entry.value)
 }
 
 // setting is a command that may request what is already in effect. Its audit record then counts no
@@ -186,53 +217,62 @@ type setting interface{ isNoOp(m *Machine) bool }
 // Items[0].Other changes.
 type deferring interface{ defersChanges() }
 
-// truncateText truncates s to at most limit bytes and removes invalid UTF-8.
-func truncateText(s string, limit int) string { return strings.ToValidUTF8(s[:min(len(s), limit)], "") }
+// truncateText truncates text to at most limit bytes and removes invalid UTF-8.
+func truncateText(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
 
-// summary returns the code and the number of changes to put in the audit record of command c.
-func (r *Result) summary(c Command) (Code, uint32) {
+// summary returns the code and the number of changes to put in the audit record of cmd.
+func (r *Result) summary(cmd Command) (Code, uint32) {
 	if r.isRefusal() {
 		if r.Code.Err() != nil {
 			return r.Code, 0
 		}
 		return r.Items[0].Code, 0
 	}
-	if _, ok := c.(deferring); ok {
+
+	if _, ok := cmd.(deferring); ok {
 		return OK, uint32(r.Items[0].Other)
 	}
 	if len(r.Items) == 0 {
 		return OK, 1
 	}
+
 	changed := uint32(0)
-	for _, i := range r.Items {
-		changed += uint32(b2i(i.Code.Err() == nil))
+	for _, item := range r.Items {
+		if item.Code.Err() == nil {
+			changed++
+		}
 	}
 	return OK, changed
 }
 
-func (a *audit) add(e auditEntry) {
-	a.entries = append(a.entries, e)
-	a.count(&e, 1)
-	a.last = sha256.Sum256(e.value[:e.hashed])
+// add makes an entry the newest of the chain.
+func (a *audit) add(entry auditEntry) {
+	a.entries = append(a.entries, entry)
+	a.count(&entry, 1)
+	a.last = sha256.Sum256(entry.value[:entry.hashed])
 }
 
 // count adds (sign +1) or subtracts (sign -1) an entry of the chain in the totals.
-func (a *audit) count(e *auditEntry, sign int) {
+func (a *audit) count(entry *auditEntry, sign int) {
 	if a.held == nil {
 		a.held = map[Team]int{}
 	}
-	a.bytes += sign * len(e.value)
-	a.cost += sign * e.cost()
-	a.scopes += uint64(sign) * e.scopeHash
-	a.held[e.team] += sign * e.cost()
-	if a.held[e.team] == 0 {
-		delete(a.held, e.team)
+
+	a.bytes += sign * len(entry.value)
+	a.cost += sign * entry.cost()
+	a.scopes += uint64(sign) * entry.scopeHash
+	a.held[entry.team] += sign * entry.cost()
+	if a.held[entry.team] == 0 {
+		delete(a.held, entry.team)
 	}
 }
 
 // next returns when the oldest record expires, or false if no record can expire.
 func (a *audit) next() (at Time, ok bool) {
-	if ok = len(a.entries) > 1; ok {
+	ok = len(a.entries) > 1 // the newest record is always kept
+	if ok {
 		at = after(a.entries[0].at, auditRetention)
 	}
 	if len(a.kept) > 0 && (!ok || a.keptUntil() < at) {
@@ -243,21 +283,26 @@ func (a *audit) next() (at Time, ok bool) {
 
 // Audit returns up to limit records with sequences greater than after, oldest first.
 func (m *Machine) Audit(after uint64, limit int) []AuditRecord {
-	a := &m.audit
-	n := uint64(len(a.entries))
-	from := min(max(after, a.first-1)-(a.first-1), n)
-	return a.read(from, min(from+uint64(max(limit, 0)), n))
+	audit := &m.audit
+	count := uint64(len(audit.entries))
+	dropped := audit.first - 1 // the number of sequences before entries[0]
+
+	from := min(max(after, dropped)-dropped, count)
+	to := min(from+uint64(max(limit, 0)), count)
+	return audit.read(from, to)
 }
 
 // AuditBefore returns up to limit records with sequences less than before, newest first. If before
 // is 0, it starts at the newest record.
 func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
-	a := &m.audit
-	to := uint64(len(a.entries))
+	audit := &m.audit
+	to := uint64(len(audit.entries))
 	if before != 0 {
-		to = min(max(before, a.first)-a.first, to)
+		to = min(max(before, audit.first)-audit.first, to)
 	}
-	found := a.read(to-min(to, uint64(max(limit, 0))), to)
+	from := to - min(to, uint64(max(limit, 0)))
+
+	found := audit.read(from, to)
 	slices.Reverse(found)
 	return found
 }
@@ -266,15 +311,18 @@ func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
 func (a *audit) read(from, to uint64) []AuditRecord {
 	var found []AuditRecord
 	for i := from; i < to; i++ {
-		r, _, err := readAudit(a.entries[i].value)
+		record, _, err := readAudit(a.entries[i].value)
 		if err != nil {
 			panic("task: an audit record in memory doesn't decode")
 		}
-		r.Hash = a.last
-		if i+1 < uint64(len(a.entries)) { // use the hash in the next record, so that tampering is detected
-			_, r.Hash, _ = readAudit(a.entries[i+1].value)
+
+		// A record's hash is taken from its successor, and is not computed from the record itself, so
+		// that VerifyAudit detects tampering.
+		record.Hash = a.last
+		if i+1 < uint64(len(a.entries)) {
+			_, record.Hash, _ = readAudit(a.entries[i+1].value)
 		}
-		found = append(found, r)
+		found = append(found, record)
 	}
 	return found
 }
@@ -292,15 +340,19 @@ func (m *Machine) AuditChain() (first uint64, before [sha256.Size]byte) {
 func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 	var b []byte
 	for i := range records {
-		r := &records[i]
-		if i > 0 && r.Sequence != records[i-1].Sequence+1 {
-			return fmt.Errorf("audit record %d follows record %d: the records between them are missing", r.Sequence, records[i-1].Sequence)
+		record := &records[i]
+		if i > 0 && record.Sequence != records[i-1].Sequence+1 {
+			return fmt.Errorf(
+				"audit record %d follows record %d: the records between them are missing",
+				record.Sequence, records[i-1].Sequence)
 		}
-		b = r.append(b[:0], before)
-		if sha256.Sum256(b) != r.Hash {
-			return fmt.Errorf("audit record %d was modified or does not follow the previous record", r.Sequence)
+
+		b = record.append(b[:0], before)
+		if sha256.Sum256(b) != record.Hash {
+			return fmt.Errorf("audit record %d was modified or does not follow the previous record",
+				record.Sequence)
 		}
-		before = r.Hash
+		before = record.Hash
 	}
 	return nil
 }
@@ -345,10 +397,12 @@ func (n *AuditNote) appendScope(b []byte) []byte {
 	return appendBytes(b, n.Queues)
 }
 
+// readScope decodes the output of appendScope, which may be empty.
 func (n *AuditNote) readScope(r *reader) {
 	if len(r.b) == 0 || r.b[0] != 0 {
 		return
 	}
+
 	r.byte()
 	n.Team = Team(r.string())
 	n.Queues = Team(r.string())
@@ -360,24 +414,26 @@ func (n *AuditNote) readScope(r *reader) {
 func (n *AuditNote) level() uint32 { return max(teamLevel(n.Team), teamLevel(n.Queues)) }
 
 // readAudit decodes a record and its predecessor's hash. The record aliases b.
-func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
+func readAudit(b []byte) (record AuditRecord, before [sha256.Size]byte, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion || len(r.b) < len(before) {
-		return a, before, errCorrupt
+		return record, before, errCorrupt
 	}
 	r.fill(before[:])
-	a.Sequence = r.uint()
-	a.Position = EndOf(r.uint())
-	a.Time = r.int()
-	a.Code = Code(r.byte())
-	a.Changed = r.uint32()
-	a.AuditNote.read(&r)
-	a.readScope(&r)
-	a.Kept = len(r.b) == 1 && r.b[0] == keptMark
-	if a.Kept {
+
+	record.Sequence = r.uint()
+	record.Position = EndOf(r.uint())
+	record.Time = r.int()
+	record.Code = Code(r.byte())
+	record.Changed = r.uint32()
+	record.AuditNote.read(&r)
+	record.readScope(&r)
+
+	record.Kept = len(r.b) == 1 && r.b[0] == keptMark
+	if record.Kept {
 		r.byte()
 	}
-	return a, before, r.done()
+	return record, before, r.done()
 }
 
 // appendChanged appends the records that were added or dropped since the last checkpoint, and marks
@@ -386,50 +442,65 @@ func (a *audit) appendChanged(out []Record) []Record {
 	for _, sequence := range a.deleted {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
 	}
-	out = a.appendKept(out, false)
+	out = a.appendKept(out, false /* all */)
 	out = a.appendFrom(out, a.saved)
-	a.deleted, a.saved = nil, a.end()
+
+	a.deleted = nil
+	a.saved = a.end()
 	return out
 }
 
 // appendFrom appends the records starting at sequence.
 func (a *audit) appendFrom(out []Record, sequence uint64) []Record {
 	for i := max(sequence, a.first) - a.first; i < uint64(len(a.entries)); i++ {
-		out = append(out, Record{Kind: KindAudit, Key: auditKey(a.first + i), Value: a.entries[i].value})
+		out = append(out, Record{
+			Kind:  KindAudit,
+			Key:   auditKey(a.first + i),
+			Value: a.entries[i].value,
+		})
 	}
 	return out
 }
 
+// auditKey returns the key of a record in the state file. Keys sort by sequence.
 func auditKey(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
 
+// audit loads one record of the audit log. Records arrive by ascending sequence.
 func (l *Loader) audit(sequence uint64, value []byte) error {
-	a := &l.m.audit
-	r, _, err := readAudit(value)
-	if err != nil || r.Sequence != sequence || sequence == 0 {
+	log := &l.m.audit
+	record, _, err := readAudit(value)
+	if err != nil || record.Sequence != sequence || sequence == 0 {
 		return errCorrupt
 	}
-	if r.Kept && len(a.entries) == 0 {
-		a.keep(newAuditEntry(&r, bytes.Clone(value)), sequence, false)
+
+	// The records of the reserve are older than those of the chain, so they must come first.
+	if record.Kept {
+		if len(log.entries) > 0 {
+			return errCorrupt
+		}
+		log.keep(newAuditEntry(&record, bytes.Clone(value)), sequence, false /* unsaved */)
 		return nil
 	}
-	if r.Kept {
-		return errCorrupt
-	}
-	if len(a.entries) > 0 && sequence != a.end() {
+
+	// The chain has no gaps, so a repair drops all the records before a gap.
+	if len(log.entries) > 0 && sequence != log.end() {
 		if l.repair == nil {
 			return errCorrupt
 		}
 		l.repair.note("audit records before record %d are lost: the log now starts there", sequence)
-		for _, lost := range a.appendFrom(a.appendKept(nil, true), 0) {
+		loaded := log.appendKept(nil, true /* all */)
+		loaded = log.appendFrom(loaded, 0)
+		for _, lost := range loaded {
 			l.repair.dropped = append(l.repair.dropped, Record{Kind: KindAudit, Key: lost.Key})
 		}
-		*a = audit{}
+		*log = audit{}
 	}
-	if len(a.entries) == 0 {
-		a.first = sequence
+
+	if len(log.entries) == 0 {
+		log.first = sequence
 	}
-	a.add(newAuditEntry(&r, bytes.Clone(value)))
-	a.saved = a.end()
+	log.add(newAuditEntry(&record, bytes.Clone(value)))
+	log.saved = log.end()
 	return nil
 }
 
@@ -491,28 +562,30 @@ func (c *AuditGroup) decode(r *reader) {
 // auditGroup is the record of an AuditGroup whose commands are being applied.
 type auditGroup struct {
 	record   AuditRecord
-	left     uint32
-	executed bool
+	left     uint32 // commands that have not been observed yet; 0 if no group is in progress
+	executed bool   // a command was neither replayed nor refused with ResolveAgain
 }
 
 // observe adds a command's result to the current group, and adds the audit record when the group
 // ends. It is called after each command of an entry. last marks the entry's last command, which
 // ends the group even if the group expected more commands.
-func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
+func (g *auditGroup) observe(m *Machine, cmd Command, result *Result, last bool) {
 	if g.left == 0 {
-		if begin, ok := c.(*AuditGroup); ok {
+		if begin, ok := cmd.(*AuditGroup); ok {
 			*g = auditGroup{record: AuditRecord{AuditNote: begin.Note}, left: begin.Commands}
 		}
 		return
 	}
-	if !res.Replayed && res.Code != ResolveAgain {
-		code, changed := res.summary(Inner(c))
+
+	if !result.Replayed && result.Code != ResolveAgain {
+		code, changed := result.summary(Inner(cmd))
 		if !g.executed || code == OK {
 			g.record.Code = code
 		}
 		g.record.Changed += changed
 		g.executed = true
 	}
+
 	g.left--
 	if g.executed && (g.left == 0 || last) {
 		g.record.Sequence = m.audit.end()
@@ -541,6 +614,7 @@ func AuditTarget(text string, ids []ID) string {
 		for more+1 < len(ids) && ids[more+1] == ids[more]+1 {
 			more++
 		}
+
 		packed = binary.AppendUvarint(packed, uint64(ids[0]-previous))
 		packed = binary.AppendUvarint(packed, uint64(more))
 		previous = ids[more]
@@ -558,22 +632,25 @@ func AuditTargetText(target string) string {
 // AuditTargetHas reports whether the packed IDs of a target include id.
 func AuditTargetHas(target string, id ID) bool {
 	_, encoded, _ := strings.Cut(target, auditIDsPrefix)
-	packed, _ := base64.RawURLEncoding.DecodeString(encoded) // a truncated list is valid up to the cut
+	// A target may have been truncated. Its list is then valid up to the cut.
+	packed, _ := base64.RawURLEncoding.DecodeString(encoded)
+
 	for previous := ID(0); ; {
-		distance, n := binary.Uvarint(packed)
-		if n <= 0 {
+		distance, distanceLen := binary.Uvarint(packed)
+		if distanceLen <= 0 {
 			return false
 		}
-		more, k := binary.Uvarint(packed[n:])
+		more, moreLen := binary.Uvarint(packed[distanceLen:])
 		first := previous + ID(distance)
-		if k <= 0 || id < first {
+		if moreLen <= 0 || id < first {
 			return false
 		}
 		if uint64(id-first) <= more {
 			return true
 		}
+
 		previous = first + ID(more)
-		packed = packed[n+k:]
+		packed = packed[distanceLen+moreLen:]
 	}
 }
 

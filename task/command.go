@@ -1,5 +1,11 @@
 package task
 
+// This file declares the Command interface and the basic commands, for tasks, sessions, queues and
+// the cluster. Other subjects declare their own, such as hold_command.go. encode.go has the
+// encodings, and apply.go applies the commands of a log entry.
+//
+// Each command returns a Result. Items and codes in the comments below refer to that result.
+
 // Time is microseconds since the Unix epoch. Zero means not set.
 type Time = int64
 
@@ -14,13 +20,17 @@ type Command interface {
 	opcode() opcode
 	encode(b []byte) []byte
 	decode(r *reader)
+
 	// level returns the lowest feature level whose versions know the command and all the fields that
 	// it sets; see LevelOf.
 	level() uint32
+
 	// creates returns what the command creates if it is accepted, as far as its fields tell.
 	creates() creation
+
 	// needs yields what the command would add to quotas; see Machine.QuotaNeeds.
 	needs(w *needWalk)
+
 	// apply changes the state. Its behavior at a released feature level is frozen.
 	apply(m *Machine) Result
 }
@@ -35,19 +45,19 @@ type creation struct {
 	producers uint64
 }
 
-// Inner unwraps any Request and Audited around c, and returns the innermost command.
-func Inner(c Command) Command {
+// Inner unwraps any Request and Audited around cmd, and returns the innermost command.
+func Inner(cmd Command) Command {
 	for {
-		switch x := c.(type) {
+		switch wrapper := cmd.(type) {
 		case *Request:
-			c = x.Command
+			cmd = wrapper.Command
 		case *Audited:
-			if x.Command == nil {
-				return c
+			if wrapper.Command == nil {
+				return cmd
 			}
-			c = x.Command
+			cmd = wrapper.Command
 		default:
-			return c
+			return cmd
 		}
 	}
 }
@@ -57,8 +67,10 @@ func Inner(c Command) Command {
 type Request struct {
 	ID      string
 	Command Command
+
 	// Owner scopes ID to a caller. If it is empty, the ID is shared. See LevelRequestOwners.
 	Owner string
+
 	// SkipShared makes a request with an Owner ignore the shared response for ID. The proposer sets
 	// it if that response belongs to another caller.
 	SkipShared bool
@@ -67,9 +79,12 @@ type Request struct {
 // Label is one label of a task or worker.
 type Label struct{ Key, Value string }
 
-// Backoff determines how long a failed task waits before its next attempt. The delay is Initial *
-// Multiplier^(failures-1), capped at Maximum, and jittered within its upper half. If Delays is set,
-// it replaces this formula, and its last element repeats.
+// Backoff determines how long a failed task waits before its next attempt. The delay is
+//
+//	Initial * Multiplier^(failures-1)
+//
+// capped at Maximum, and jittered within its upper half. If Delays is set, it replaces this
+// formula, and its last element repeats.
 type Backoff struct {
 	Initial    Duration
 	Maximum    Duration
@@ -84,45 +99,58 @@ func (b Backoff) IsZero() bool {
 
 // NewTask describes a task to enqueue. Zero fields default to the queue's settings.
 type NewTask struct {
-	Queue           string
-	Kind            string
-	Payload         []byte
-	Priority        uint8 // 0 to 9; 9 first
-	RunAt           Time  // absolute run time; ignored if Delay is positive
-	Delay           Duration
+	Queue    string
+	Kind     string
+	Payload  []byte
+	Priority uint8 // 0 to 9; 9 first
+	RunAt    Time  // absolute run time; ignored if Delay is positive
+	Delay    Duration
+
 	MaxAttempts     uint16
 	MaxWorkerDeaths uint8
 	Timeout         Duration // per attempt
 	TTL             Duration // time within which it must start
-	UniqueKey       string
-	UniqueMode      UniqueMode
-	UniqueWindow    Duration // measured from the enqueue; 0 holds the key only until the task ends
-	FairKey         string
-	Labels          []Label // sorted by key
-	TraceContext    string
-	Backoff         Backoff
-	DependsOn       []ID // parents that were live when the proposer checked
-	ParentsDone     []ID // parents that the proposer found completed in the history
-	RetryOf         ID
-	SingletonKey    string   // only one task per queue with this key runs at a time
-	Ordered         bool     // hold SingletonKey until the task ends, even between attempts
-	StickyKey       string   // prefer the worker that last ran this key in the queue
-	Require         []Label  // labels that the worker must have, sorted by key
-	MaxWait         Duration // longest debounce after the first enqueue; 0 is unlimited
-	Ref             string   // its name in a graph
-	Edges           []Edge   // additional parents, with conditions
+
+	UniqueKey    string
+	UniqueMode   UniqueMode
+	UniqueWindow Duration // measured from the enqueue; 0 holds the key only until the task ends
+
+	FairKey      string
+	Labels       []Label // sorted by key
+	TraceContext string
+	Backoff      Backoff
+
+	DependsOn   []ID // parents that were live when the proposer checked
+	ParentsDone []ID // parents that the proposer found completed in the history
+	RetryOf     ID
+
+	SingletonKey string   // only one task per queue with this key runs at a time
+	Ordered      bool     // hold SingletonKey until the task ends, even between attempts
+	StickyKey    string   // prefer the worker that last ran this key in the queue
+	Require      []Label  // labels that the worker must have, sorted by key
+	MaxWait      Duration // longest debounce after the first enqueue; 0 is unlimited
+
+	Ref             string // its name in a graph
+	Edges           []Edge // additional parents, with conditions
 	OnParentFailure ParentFailure
-	Ended           []ParentOutcome // parents that the proposer found in the history, with their results
-	Batch           ID              // batch to add it to, or 0
-	AddedBy         LeaseRef        // lease of a running task in Batch, which may add tasks after the batch is closed
-	Steps           []JournalEntry  // its initial journal
-	SpawnedBy       ID              // the task whose child it is, or 0
-	Scoped          bool            // the author of this template may enqueue only to some queues; requires LevelTemplateScope
-	Inherits        *Inheritance    // from the task that it repeats or imports; may be nil
-	OnFailure       FailureHandler
-	Failure         *FailedTask // of the failure task that it repeats or imports; may be nil
-	GiveUpAfter     Duration    // time after which no attempt starts; see give_up.go
-	Cost            uint32      // how many starts it counts as under a rate; 0 means 1
+	Ended           []ParentOutcome // parents that the proposer found in the history, with results
+
+	Batch ID // batch to add it to, or 0
+	// AddedBy is the lease of a running task in Batch, which may add tasks after the batch is closed.
+	AddedBy LeaseRef
+
+	Steps     []JournalEntry // its initial journal
+	SpawnedBy ID             // the task whose child it is, or 0
+
+	// Scoped means that the author of this template may enqueue only to some queues. It requires
+	// LevelTemplateScope.
+	Scoped bool
+
+	Inherits    *Inheritance // from the task that it repeats or imports; may be nil
+	OnFailure   FailureHandler
+	Failure     *FailedTask // of the failure task that it repeats or imports; may be nil
+	GiveUpAfter Duration    // time after which no attempt starts; see give_up.go
+	Cost        uint32      // how many starts it counts as under a rate; 0 means 1
 
 	callbackOf ID // the batch that enqueues it, or 0; see also KeepCallback
 	callback   CallbackKind
@@ -145,6 +173,7 @@ type Enqueue struct {
 	AckedBelow uint64
 	Tasks      []NewTask
 	Owner      string // the caller; another owner's Producer yields UnknownProducer
+
 	// Digest is returned in Items[0].Other, so that a recorded response tells which input it was for.
 	// It requires LevelEnqueueDigest.
 	Digest uint64
@@ -164,6 +193,7 @@ type OpenProducer struct {
 type QueueWeight struct {
 	Queue  string
 	Weight uint16
+
 	// MaxRunning limits the session's running tasks in the queue, or in each queue of a pattern. 0 is
 	// unlimited. It requires levelQueuePatterns.
 	MaxRunning uint16
@@ -176,11 +206,14 @@ type OpenSession struct {
 	Queues []QueueWeight
 	Kinds  []string // empty means all kinds
 	Labels []Label
+
 	// TTL is how long the session lives without contact, or 0 for the leader's setting. It requires
 	// LevelSessionTerms.
 	TTL Duration
+
 	// Local means that the worker runs in the server's process. It requires LevelSessionTerms.
 	Local bool
+
 	// Team is the team that the leader charges when it admits the command; see Machine.AdmitsSession.
 	// It is not written to the log.
 	Team Team
@@ -263,23 +296,32 @@ const (
 
 // Outcome reports how an attempt ended. Token must be the token of the current lease.
 type Outcome struct {
-	ID      ID
-	Token   uint64
-	Kind    OutcomeKind
-	Data    []byte       // the result, the error, or why a snoozed task did not reach its handler (LevelUnreached)
+	ID    ID
+	Token uint64
+	Kind  OutcomeKind
+
+	// Data is the result, the error, or why a snoozed task did not reach its handler (see
+	// LevelUnreached).
+	Data []byte
+
 	Delay   Duration     // length of a snooze, or minimum backoff after a failure
 	Revoke  RevokeReason // if the leader proposed the outcome, the reason to give the worker
 	Session uint64       // if not 0, the lease must belong to this session
-	Await   []uint32     // entry numbers that a suspension waits for; empty means all pending entries
-	First   bool         // a suspension ends at the first ready entry
+
+	Await []uint32 // entry numbers that a suspension waits for; empty means all pending entries
+	First bool     // a suspension ends at the first ready entry
+
 	// Shielded means that a graceful cancellation does not interrupt the suspension. It requires
 	// LevelStepRules.
 	Shielded bool
+
 	// UsedSteps means that the attempt has started a step. It requires LevelKnownSteps.
 	UsedSteps bool
+
 	// MissedSteps names the recorded entries that the handler had not reached when it completed or
 	// suspended. It requires LevelStepRepairs.
 	MissedSteps []string
+
 	// Hold makes a snooze hold the task's fair key for Delay, during which the task is pending. It
 	// requires LevelHolds.
 	Hold *KeyHold
@@ -343,8 +385,8 @@ type FinishedRef struct {
 // DeleteFinished removes finished tasks from the history: Items[i] = {ID, Code}.
 type DeleteFinished struct{ Refs []FinishedRef }
 
-// Reset revokes the leases of running tasks and requeues them without counting an attempt: Items[i]
-// = {ID, Code, State}.
+// Reset revokes the leases of running tasks and requeues them without counting an attempt:
+// Items[i] = {ID, Code, State}.
 type Reset struct{ IDs []ID }
 
 // ResetQuiet is a Reset of the running tasks that have shown no progress since Before. The
@@ -378,6 +420,7 @@ type SetQueue struct {
 	Queue    string
 	Fields   SettingsField
 	Settings QueueSettings
+
 	// Team is the team that the leader charges for fair weights; see Machine.AdmitsWeights. It is not
 	// written to the log.
 	Team Team
@@ -407,8 +450,8 @@ type SetQueueMode struct {
 // DeleteQueue removes a queue that has no live tasks, together with its settings and history.
 type DeleteQueue struct{ Queue string }
 
-// PurgeQueue has the following Ticks delete the queue's currently waiting (scheduled, blocked and
-// pending) tasks. Items[0].Other is their number.
+// PurgeQueue deletes the tasks that are currently waiting (scheduled, blocked or pending) in a
+// queue. The following Ticks do the work. Items[0].Other is the number of these tasks.
 type PurgeQueue struct{ Queue string }
 
 // Tick fires due timers and continues the work that earlier commands started, up to maxTransitions

@@ -4,13 +4,14 @@ import "slices"
 
 // LevelOf returns the lowest feature level at which a command may be proposed. Older versions would
 // reject the command or ignore some of its fields.
-func LevelOf(c Command) uint32 {
-	if c == nil {
+func LevelOf(cmd Command) uint32 {
+	if cmd == nil {
 		return BaseLevel
 	}
-	return c.level()
+	return cmd.level()
 }
 
+// levelOf returns the lowest feature level that supports all of the tasks.
 func levelOf(tasks []NewTask) uint32 {
 	level := BaseLevel
 	for i := range tasks {
@@ -20,6 +21,8 @@ func levelOf(tasks []NewTask) uint32 {
 }
 
 // level returns the lowest feature level that supports all of t's options. t may be nil.
+//
+// The first case that applies decides, so the cases go from the highest level to the lowest.
 func (t *NewTask) level() uint32 {
 	switch {
 	case t == nil:
@@ -56,10 +59,16 @@ func (t *NewTask) level() uint32 {
 
 // usesLevelFeatures reports whether t has an option that requires LevelFeatures.
 func (t *NewTask) usesLevelFeatures() bool {
-	return t.SingletonKey != "" || t.StickyKey != "" || len(t.Require) > 0 || t.UniqueMode == UniqueDebounce || t.Batch != 0 || t.usesGraph()
+	return t.SingletonKey != "" ||
+		t.StickyKey != "" ||
+		len(t.Require) > 0 ||
+		t.UniqueMode == UniqueDebounce ||
+		t.Batch != 0 ||
+		t.usesGraph()
 }
 
-// level returns the lowest feature level that supports the outcome.
+// level returns the lowest feature level that supports the outcome. As in NewTask.level, the cases
+// go from the highest level to the lowest.
 func (o *Outcome) level() uint32 {
 	switch {
 	case o.Kind == OutcomeUnstarted:

@@ -7,6 +7,14 @@ import (
 	"strings"
 )
 
+// This file applies the commands of bulk operations, which operation_command.go declares and
+// explains, and keeps each operation's record. The machine never evaluates an operation's filter:
+// each StepOperation lists the tasks that the leader has found, and operateOn checks that they are
+// still in the state in which they matched.
+//
+// The record of an ended operation stays for operationKept, so that its totals can be read, unless
+// more than maxEndedOperations have ended.
+
 // operations holds all bulk operations.
 type operations struct {
 	all        map[ID]*operation
@@ -26,11 +34,11 @@ func newOperations() operations { return operations{all: map[ID]*operation{}} }
 
 // touchOperation marks an operation for saving and rehashing. It must accompany every change to an
 // operation.
-func (m *Machine) touchOperation(o *operation) {
-	m.operations.hashes.changed(o)
-	if !o.dirty {
-		o.dirty = true
-		m.dirty.markID(KindOperation, uint64(o.ID))
+func (m *Machine) touchOperation(op *operation) {
+	m.operations.hashes.changed(op)
+	if !op.dirty {
+		op.dirty = true
+		m.dirty.markID(KindOperation, uint64(op.ID))
 	}
 }
 
@@ -42,15 +50,17 @@ func (o *operation) hashNow(m *Machine) uint64 {
 // check returns Invalid for an inconsistent plan.
 func (p *OperationPlan) check(level uint32) Code {
 	covered := p.Action.CoversAt(level)
-	for _, s := range p.States {
-		if !slices.Contains(covered, s) || s.Finished() != p.Finished() {
+	for _, state := range p.States {
+		if !slices.Contains(covered, state) || state.Finished() != p.Finished() {
 			return Invalid
 		}
 	}
-	if len(p.States) == 0 || p.CanaryWait < 0 || p.CanaryFailures > 1000 || p.CanaryWait > 0 && p.Action != OperationRetry {
+
+	if len(p.States) == 0 || p.CanaryWait < 0 || p.CanaryFailures > 1000 {
 		return Invalid
 	}
-	if p.KeepDependencies && p.Action != OperationRetry {
+	hasRetryOptions := p.CanaryWait > 0 || p.KeepDependencies
+	if hasRetryOptions && p.Action != OperationRetry {
 		return Invalid
 	}
 	return OK
@@ -68,22 +78,30 @@ func (c *StartOperation) apply(m *Machine) Result {
 	if !m.admitsOperation(c.Team) {
 		return Result{Code: TooManyOperations}
 	}
-	o := &operation{Operation: Operation{ID: m.nextID, OperationPlan: c.Plan.clone(), Stage: stageAll}}
+
+	op := &operation{Operation: Operation{
+		ID:            m.nextID,
+		OperationPlan: c.Plan.clone(),
+		Stage:         stageAll,
+	}}
 	m.nextID++
-	o.StartedAt = m.now
-	o.UpdatedAt = m.now
-	o.NextAt = m.now
-	if o.CanaryWait > 0 {
-		o.Stage = stageOne
+	op.StartedAt = m.now
+	op.UpdatedAt = m.now
+	op.NextAt = m.now
+	if op.CanaryWait > 0 {
+		op.Stage = stageOne
 	}
-	if m.level >= levelOperationOrder && o.Action != OperationRetry && !o.Finished() {
-		o.Cursor = OperationCursor{A: uint64(o.ID), B: cursorBackwards}
+
+	// Cancellations and deletions of live tasks visit a task before its parents; see cursorBackwards.
+	if m.level >= levelOperationOrder && op.Action != OperationRetry && !op.Finished() {
+		op.Cursor = OperationCursor{A: uint64(op.ID), B: cursorBackwards}
 	}
-	m.operations.all[o.ID] = o
+
+	m.operations.all[op.ID] = op
 	m.operations.unfinished++
-	m.operations.newest = o.ID
-	m.touchOperation(o)
-	return Result{Items: []Item{{ID: o.ID}}}
+	m.operations.newest = op.ID
+	m.touchOperation(op)
+	return Result{Items: []Item{{ID: op.ID}}}
 }
 
 // clone returns a copy that does not alias the log entry.
@@ -101,7 +119,7 @@ func (*StepOperation) level() uint32     { return LevelFeatures }
 func (*StepOperation) creates() creation { return creation{} }
 
 func (c *StepOperation) needs(w *needWalk) {
-	if o := w.m.operations.all[c.ID]; o != nil && o.Action == OperationRetry {
+	if op := w.m.operations.all[c.ID]; op != nil && op.Action == OperationRetry {
 		for i := range c.Tasks {
 			w.change(&Correct{ID: c.Tasks[i].ID, Retry: true})
 		}
@@ -109,94 +127,106 @@ func (c *StepOperation) needs(w *needWalk) {
 }
 
 func (c *StepOperation) apply(m *Machine) Result {
-	o := m.operations.all[c.ID]
+	op := m.operations.all[c.ID]
 	switch {
-	case o == nil:
+	case op == nil:
 		return Result{Code: NoSuchOperation}
-	case m.suspended(), o.State.Ended() || o.Cursor != c.From:
+	case m.suspended(), op.State.Ended() || op.Cursor != c.From:
 		return Result{Code: WrongState}
-	case o.State == OperationWaiting:
-		return m.evaluateCanary(o)
-	case len(c.Tasks) > o.StageLeft() || len(c.Failed) > MaxOperationStep:
+	case op.State == OperationWaiting:
+		return m.evaluateCanary(op)
+	case len(c.Tasks) > op.StageLeft() || len(c.Failed) > MaxOperationStep:
 		return Result{Code: Invalid}
 	}
-	m.touchOperation(o)
-	o.Cursor, o.UpdatedAt = c.To, m.now
-	o.Visited += c.Visited
-	o.Matched += uint64(len(c.Failed) + len(c.Tasks))
+
+	m.touchOperation(op)
+	op.Cursor = c.To
+	op.UpdatedAt = m.now
+	op.Visited += c.Visited
+	op.Matched += uint64(len(c.Failed) + len(c.Tasks))
+
 	for _, id := range c.Failed {
-		o.fail(OperationError{ID: id, Code: Invalid})
+		op.fail(OperationError{ID: id, Code: Invalid})
 	}
 	for i := range c.Tasks {
-		m.operate(o, &c.Tasks[i])
+		m.operate(op, &c.Tasks[i])
 	}
-	o.NextAt = m.now
-	if o.Rate > 0 {
-		o.NextAt = after(m.now, int64(len(c.Tasks))*second/int64(o.Rate))
+
+	// The operation's rate determines when its next step is due.
+	op.NextAt = m.now
+	if op.Rate > 0 {
+		op.NextAt = after(m.now, int64(len(c.Tasks))*second/int64(op.Rate))
 	}
-	switch limit := o.StageLimit(); {
+	switch limit := op.StageLimit(); {
 	case c.End:
-		m.endOperation(o, OperationDone)
-	case limit > 0 && len(o.Canary) >= limit:
-		o.State, o.NextAt = OperationWaiting, after(m.now, o.CanaryWait)
+		m.endOperation(op, OperationDone)
+	case limit > 0 && len(op.Canary) >= limit:
+		op.State = OperationWaiting
+		op.NextAt = after(m.now, op.CanaryWait)
 	}
 	return Result{}
 }
 
 // operate applies the operation to one task and counts the result.
-func (m *Machine) operate(o *operation, t *OperationTask) {
-	if o.KeepDependencies && t.State == DeadLetter && m.hasFailedParent(t.ID) {
-		o.DependencyFailed++
+func (m *Machine) operate(op *operation, task *OperationTask) {
+	if op.KeepDependencies && task.State == DeadLetter && m.hasFailedParent(task.ID) {
+		op.DependencyFailed++
 		return
 	}
-	switch code := m.operateOn(o, t); code {
+
+	switch code := m.operateOn(op, task); code {
 	case OK:
-		o.Changed++
-		if o.Stage != stageAll {
-			o.Canary = append(o.Canary, t.ID)
+		op.Changed++
+		if op.Stage != stageAll {
 			// Only a bulk retry has a canary, and a retried task stays live.
-			o.CanarySetbacks = append(o.CanarySetbacks, m.setbacks(m.tasks.at(m.index.get(t.ID))))
+			rec := m.tasks.at(m.index.get(task.ID))
+			op.Canary = append(op.Canary, task.ID)
+			op.CanarySetbacks = append(op.CanarySetbacks, m.setbacks(rec))
 		}
 	case NotLive:
-		o.Skipped++
+		op.Skipped++
 	default:
-		o.fail(OperationError{ID: t.ID, Code: code, State: t.State})
+		op.fail(OperationError{ID: task.ID, Code: code, State: task.State})
 	}
 }
 
-func (o *operation) fail(e OperationError) {
+// fail counts a task that could not be changed. Only the first errors are kept.
+func (o *operation) fail(failure OperationError) {
 	o.Failed++
 	if len(o.Errors) < maxOperationErrors {
-		o.Errors = append(o.Errors, e)
+		o.Errors = append(o.Errors, failure)
 	}
 }
 
 // operateOn applies the operation's action to one task. It returns NotLive if the task is no longer
 // in the state in which it matched, and Invalid if the task is newer than the operation or the plan
 // does not cover its state.
-func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
-	if t.ID >= o.ID || !slices.Contains(o.States, t.State) {
+func (m *Machine) operateOn(op *operation, task *OperationTask) Code {
+	if task.ID >= op.ID || !slices.Contains(op.States, task.State) {
 		return Invalid
 	}
-	if t.State.Finished() {
-		return (&DeleteFinished{Refs: []FinishedRef{{ID: t.ID, Queue: t.Queue, Sequence: t.Sequence}}}).apply(m).Items[0].Code
+	if task.State.Finished() {
+		finished := FinishedRef{ID: task.ID, Queue: task.Queue, Sequence: task.Sequence}
+		return m.deleteFinished(finished)
 	}
-	s := m.index.get(t.ID)
-	if s == 0 || m.tasks.at(s).state != t.State {
+
+	slot := m.index.get(task.ID)
+	if slot == 0 || m.tasks.at(slot).state != task.State {
 		return NotLive
 	}
-	r := m.tasks.at(s)
-	switch o.Action {
+
+	rec := m.tasks.at(slot)
+	switch op.Action {
 	case OperationCancel:
-		return m.cancel(s, r)
+		return m.cancel(slot, rec)
 	case OperationRetry:
-		if m.parentFailedAgain(r, o.StartedAt) {
-			m.markDependencyFailed(s, r)
+		if m.parentFailedAgain(rec, op.StartedAt) {
+			m.markDependencyFailed(slot, rec)
 			return DependencyFailed
 		}
-		return m.retryNow(s, r)
+		return m.retryNow(slot, rec)
 	case OperationDelete:
-		return m.delete(s, r, t.State)
+		return m.delete(slot, rec, task.State)
 	}
 	return Invalid
 }
@@ -204,68 +234,83 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 // parentFailedAgain reports whether a dead letter requires the success of a parent that has died
 // since the bulk retry began. The operation retries parents first, so such a parent has failed
 // again.
-func (m *Machine) parentFailedAgain(r *record, since Time) bool {
-	return r.state == DeadLetter && m.level >= levelOperationOrder && slices.ContainsFunc(m.coldOf(r).parents, func(e Edge) bool {
-		s := m.index.get(e.Parent)
-		return s != 0 && e.When == OnSuccess && m.tasks.at(s).state == DeadLetter && m.tasks.extra(m.tasks.at(s)).at >= since
+func (m *Machine) parentFailedAgain(rec *record, since Time) bool {
+	if rec.state != DeadLetter || m.level < levelOperationOrder {
+		return false
+	}
+	return slices.ContainsFunc(m.coldOf(rec).parents, func(edge Edge) bool {
+		parentSlot := m.index.get(edge.Parent)
+		if parentSlot == 0 || edge.When != OnSuccess {
+			return false
+		}
+		parent := m.tasks.at(parentSlot)
+		return parent.state == DeadLetter && m.tasks.extra(parent).at >= since
 	})
 }
 
 // markDependencyFailed updates the reason and time of death of a dead letter that is not retried,
 // so that its own dependents are not retried either.
-func (m *Machine) markDependencyFailed(s slot, r *record) {
-	m.touch(s, r)
-	x := m.tasks.extend(r)
-	x.at, x.reason = m.now, ReasonDependency
+func (m *Machine) markDependencyFailed(slot slot, rec *record) {
+	m.touch(slot, rec)
+	extra := m.tasks.extend(rec)
+	extra.at = m.now
+	extra.reason = ReasonDependency
 }
 
 // evaluateCanary ends a canary stage once each of the stage's tasks has ended or failed again, or
 // the canary wait has elapsed. It stops the operation if too many of those tasks failed.
-func (m *Machine) evaluateCanary(o *operation) Result {
-	known, failed := m.canary(&o.Operation)
-	if known < len(o.Canary) && m.now < o.NextAt {
+func (m *Machine) evaluateCanary(op *operation) Result {
+	known, failed := m.canary(&op.Operation)
+	if known < len(op.Canary) && m.now < op.NextAt {
 		return Result{Code: WrongState}
 	}
-	m.touchOperation(o)
-	o.UpdatedAt, o.NextAt = m.now, m.now
-	o.CanaryTasks, o.CanaryFailed = uint32(len(o.Canary)), uint32(failed)
-	if failed*1000 > len(o.Canary)*int(o.CanaryFailures) {
-		m.endOperation(o, OperationStopped)
+
+	m.touchOperation(op)
+	op.UpdatedAt = m.now
+	op.NextAt = m.now
+	op.CanaryTasks = uint32(len(op.Canary))
+	op.CanaryFailed = uint32(failed)
+	if failed*1000 > len(op.Canary)*int(op.CanaryFailures) { // CanaryFailures is in thousandths
+		m.endOperation(op, OperationStopped)
 		return Result{}
 	}
-	o.State = OperationRunning
-	o.Canary = nil
-	o.CanarySetbacks = nil
-	o.Stage++
+
+	op.State = OperationRunning
+	op.Canary = nil
+	op.CanarySetbacks = nil
+	op.Stage++
 	return Result{}
 }
 
 // setbacks returns the sum of a task's failures and worker deaths.
-func (m *Machine) setbacks(r *record) uint32 {
-	x := m.tasks.extra(r)
-	return uint32(x.failures) + uint32(x.deaths)
+func (m *Machine) setbacks(rec *record) uint32 {
+	extra := m.tasks.extra(rec)
+	return uint32(extra.failures) + uint32(extra.deaths)
 }
 
 // These values replace the setbacks of a canary task with a journal. Its own setbacks cannot show
 // that it has failed again: they omit the failures of steps, and progress resets them.
 const (
-	// canaryAttemptFailed: the task or one of its steps has failed an attempt. Like any task, it
-	// still passes if it completes.
+	// canaryAttemptFailed means that the task or one of its steps has failed an attempt. Like any
+	// task, it still passes if it completes.
 	canaryAttemptFailed = math.MaxUint32 - 1
-	// canaryStepFailed: a step has failed its last attempt. The task has failed even if its handler
-	// compensates and completes.
+	// canaryStepFailed means that a step has failed its last attempt. The task has failed even if its
+	// handler compensates and completes.
 	canaryStepFailed = math.MaxUint32
 )
 
-// failCanary records a failure of a task with a journal in the operations whose canary it is.
-func (m *Machine) failCanary(r *record, how uint32) {
-	if m.operations.unfinished == 0 || r.flags&flagJournal == 0 || m.level < LevelStepRepairs {
+// failCanary records a failure of a task with a journal in the operations whose canary it is. The
+// failure is canaryAttemptFailed or canaryStepFailed.
+func (m *Machine) failCanary(rec *record, failure uint32) {
+	if m.operations.unfinished == 0 || rec.flags&flagJournal == 0 || m.level < LevelStepRepairs {
 		return
 	}
-	for _, o := range m.operations.all { // the order has no effect
-		if i := slices.Index(o.Canary, r.id); i >= 0 && o.CanarySetbacks[i] < how {
-			m.touchOperation(o)
-			o.CanarySetbacks[i] = how
+
+	for _, op := range m.operations.all { // the order has no effect
+		i := slices.Index(op.Canary, rec.id)
+		if i >= 0 && op.CanarySetbacks[i] < failure {
+			m.touchOperation(op)
+			op.CanarySetbacks[i] = failure
 		}
 	}
 }
@@ -274,28 +319,31 @@ func (m *Machine) failCanary(r *record, how uint32) {
 // failed again if it is a dead letter, is still live and has had another failure or worker death,
 // or has a step whose failure is final. Any other task counts as a success once it has left memory,
 // or sleeps beyond the canary wait.
-func (m *Machine) canary(o *Operation) (known, failed int) {
-	for i, id := range o.Canary {
-		s, before := m.index.get(id), o.CanarySetbacks[i]
+func (m *Machine) canary(op *Operation) (known, failed int) {
+	for i, id := range op.Canary {
+		slot := m.index.get(id)
+		before := op.CanarySetbacks[i]
 		switch {
-		case before == canaryStepFailed || s != 0 && m.failedAgain(m.tasks.at(s), before):
+		case before == canaryStepFailed || slot != 0 && m.failedAgain(m.tasks.at(slot), before):
 			known++
 			failed++
-		case s == 0 || m.sleepsBeyond(m.tasks.at(s), o.NextAt):
+		case slot == 0 || m.sleepsBeyond(m.tasks.at(slot), op.NextAt):
 			known++
 		}
 	}
 	return known, failed
 }
 
-func (m *Machine) failedAgain(r *record, setbacks uint32) bool {
-	return r.state == DeadLetter || setbacks == canaryAttemptFailed || m.setbacks(r) > setbacks
+// failedAgain reports whether a live canary task has failed since its retry, when it had the given
+// setbacks.
+func (m *Machine) failedAgain(rec *record, setbacks uint32) bool {
+	return rec.state == DeadLetter || setbacks == canaryAttemptFailed || m.setbacks(rec) > setbacks
 }
 
-// sleepsBeyond reports whether a task only sleeps, and until after the given time.
-func (m *Machine) sleepsBeyond(r *record, t Time) bool {
-	x := m.tasks.extra(r)
-	return m.level >= LevelStepRepairs && x.reason == ReasonSleeping && x.at > t
+// sleepsBeyond reports whether a task is sleeping, and wakes only after the given time.
+func (m *Machine) sleepsBeyond(rec *record, until Time) bool {
+	extra := m.tasks.extra(rec)
+	return m.level >= LevelStepRepairs && extra.reason == ReasonSleeping && extra.at > until
 }
 
 func (*AbortOperation) opcode() opcode    { return opAbortOperation }
@@ -304,83 +352,94 @@ func (*AbortOperation) creates() creation { return creation{} }
 func (*AbortOperation) needs(*needWalk)   {}
 
 func (c *AbortOperation) apply(m *Machine) Result {
-	o := m.operations.all[c.ID]
+	op := m.operations.all[c.ID]
 	switch {
-	case o == nil:
+	case op == nil:
 		return Result{Code: NoSuchOperation}
-	case o.State.Ended():
+	case op.State.Ended():
 		return Result{Code: WrongState}
 	case c.Why != "":
-		o.Why = strings.Clone(cut(c.Why, maxOperationWhy))
-		m.endOperation(o, OperationStopped)
+		op.Why = strings.Clone(cut(c.Why, maxOperationWhy))
+		m.endOperation(op, OperationStopped)
 	default:
-		m.endOperation(o, OperationAborted)
+		m.endOperation(op, OperationAborted)
 	}
 	return Result{}
 }
 
 // endOperation ends an operation. Its record is kept for operationKept.
-func (m *Machine) endOperation(o *operation, as OperationState) {
-	m.touchOperation(o)
-	o.State = as
-	o.Canary = nil
-	o.CanarySetbacks = nil
-	o.NextAt = 0
-	o.UpdatedAt, o.EndedAt = m.now, m.now
-	x := &m.operations
-	x.unfinished--
-	if len(x.all)-x.unfinished > maxEndedOperations {
-		m.dropOperation(x.oldestEnded())
+func (m *Machine) endOperation(op *operation, state OperationState) {
+	m.touchOperation(op)
+	op.State = state
+	op.Canary = nil
+	op.CanarySetbacks = nil
+	op.NextAt = 0
+	op.UpdatedAt = m.now
+	op.EndedAt = m.now
+
+	m.operations.unfinished--
+	ended := len(m.operations.all) - m.operations.unfinished
+	if ended > maxEndedOperations {
+		m.dropOperation(m.operations.oldestEnded())
 	}
-	m.armOperationRemoval(o)
+	m.armOperationRemoval(op)
 }
 
-// oldestEnded returns the operation that ended first.
+// oldestEnded returns the operation that ended first. A tie goes to the lowest ID, so that every
+// member chooses the same one.
 func (x *operations) oldestEnded() *operation {
 	var oldest *operation
 	for _, id := range slices.Sorted(maps.Keys(x.all)) {
-		if o := x.all[id]; o.State.Ended() && (oldest == nil || o.EndedAt < oldest.EndedAt) {
-			oldest = o
+		op := x.all[id]
+		if op.State.Ended() && (oldest == nil || op.EndedAt < oldest.EndedAt) {
+			oldest = op
 		}
 	}
 	return oldest
 }
 
-func (m *Machine) armOperationRemoval(o *operation) {
-	m.alarms.push(alarm{at: after(o.EndedAt, operationKept), kind: alarmOperation, id: uint64(o.ID)})
+// armOperationRemoval sets the alarm at which the record of an ended operation is dropped.
+func (m *Machine) armOperationRemoval(op *operation) {
+	m.alarms.push(alarm{
+		at:   after(op.EndedAt, operationKept),
+		kind: alarmOperation,
+		id:   uint64(op.ID),
+	})
 }
 
-func (m *Machine) dropOperation(o *operation) {
-	m.operations.hashes.drop(o)
-	delete(m.operations.all, o.ID)
-	m.dirty.markID(KindOperation, uint64(o.ID))
+func (m *Machine) dropOperation(op *operation) {
+	m.operations.hashes.drop(op)
+	delete(m.operations.all, op.ID)
+	m.dirty.markID(KindOperation, uint64(op.ID))
 }
 
 // operationAlarm drops an operation whose retention has ended, and reports whether it did.
 func (m *Machine) operationAlarm(id ID) bool {
-	o := m.operations.all[id]
-	if o == nil {
+	op := m.operations.all[id]
+	if op == nil {
 		return false
 	}
-	m.dropOperation(o)
+	m.dropOperation(op)
 	return true
 }
 
 // view copies an operation.
 func (o *operation) view() Operation {
-	v := o.Operation
-	v.States, v.Errors = slices.Clone(o.States), slices.Clone(o.Errors)
-	v.Canary, v.CanarySetbacks = slices.Clone(o.Canary), slices.Clone(o.CanarySetbacks)
-	return v
+	view := o.Operation
+	view.States = slices.Clone(o.States)
+	view.Errors = slices.Clone(o.Errors)
+	view.Canary = slices.Clone(o.Canary)
+	view.CanarySetbacks = slices.Clone(o.CanarySetbacks)
+	return view
 }
 
 // Operation returns a bulk operation, or false if it does not exist or is no longer kept.
 func (m *Machine) Operation(id ID) (Operation, bool) {
-	o := m.operations.all[id]
-	if o == nil {
+	op := m.operations.all[id]
+	if op == nil {
 		return Operation{}, false
 	}
-	return o.view(), true
+	return op.view(), true
 }
 
 // Operations returns up to limit operations with IDs less than before, newest first. If before is
@@ -401,10 +460,11 @@ func (m *Machine) UnfinishedOperations() []Operation {
 	if m.operations.unfinished == 0 {
 		return nil
 	}
+
 	var out []Operation
 	for _, id := range slices.Sorted(maps.Keys(m.operations.all)) {
-		if o := m.operations.all[id]; !o.State.Ended() {
-			out = append(out, o.view())
+		if op := m.operations.all[id]; !op.State.Ended() {
+			out = append(out, op.view())
 		}
 	}
 	return out
@@ -415,7 +475,7 @@ func (m *Machine) NewestOperation() ID { return m.operations.newest }
 
 // CanaryOf returns how many of an operation's canary tasks have a known result, and how many of
 // them failed again.
-func (m *Machine) CanaryOf(o *Operation) (known, failed int) { return m.canary(o) }
+func (m *Machine) CanaryOf(op *Operation) (known, failed int) { return m.canary(op) }
 
 // taggedOperation is the version of an operation record that ends with a tail.
 const taggedOperation = 2
@@ -447,6 +507,7 @@ func (o *operation) append(b []byte) []byte {
 	if len(tags) > 0 {
 		version = taggedOperation
 	}
+
 	b = append(b, version)
 	b = append(b, byte(o.State))
 	b = append(b, o.Stage)
@@ -455,18 +516,21 @@ func (o *operation) append(b []byte) []byte {
 	for _, n := range o.totals() {
 		b = appendUint(b, *n)
 	}
+
 	b = appendIDs(b, o.Canary)
 	for _, n := range o.CanarySetbacks {
 		b = appendUint(b, uint64(n))
 	}
 	b = appendUint(b, uint64(o.CanaryTasks))
 	b = appendUint(b, uint64(o.CanaryFailed))
+
 	b = appendUint(b, uint64(len(o.Errors)))
 	for _, e := range o.Errors {
 		b = appendUint(b, uint64(e.ID))
 		b = append(b, byte(e.Code))
 		b = append(b, byte(e.State))
 	}
+
 	b = appendBytes(b, o.Why)
 	b = appendInt(b, o.StartedAt)
 	b = appendInt(b, o.UpdatedAt)
@@ -475,66 +539,74 @@ func (o *operation) append(b []byte) []byte {
 	return append(b, tags...)
 }
 
+// totals lists the counters in the order of their encoding.
 func (o *operation) totals() []*uint64 {
 	return []*uint64{&o.Visited, &o.Matched, &o.Changed, &o.Skipped, &o.Failed}
 }
 
+// readOperation decodes the output of operation.append. The result does not alias b.
 func readOperation(id ID, b []byte) (*operation, error) {
 	r := reader{b: b}
 	version := r.byte()
 	if version != recordVersion && version != taggedOperation {
 		return nil, errCorrupt
 	}
-	o := &operation{Operation: Operation{ID: id}}
-	o.State = OperationState(r.byteMax(byte(operationStateCount - 1)))
-	o.Stage = r.byteMax(stageAll)
-	o.OperationPlan.read(&r)
-	o.OperationPlan = o.clone()
-	o.Cursor = r.operationCursor()
-	for _, n := range o.totals() {
+
+	op := &operation{Operation: Operation{ID: id}}
+	op.State = OperationState(r.byteMax(byte(operationStateCount - 1)))
+	op.Stage = r.byteMax(stageAll)
+	op.OperationPlan.read(&r)
+	op.OperationPlan = op.clone()
+	op.Cursor = r.operationCursor()
+	for _, n := range op.totals() {
 		*n = r.uint()
 	}
-	o.Canary = slices.Clone(r.ids())
-	for range o.Canary {
-		o.CanarySetbacks = append(o.CanarySetbacks, r.uint32())
+
+	op.Canary = slices.Clone(r.ids())
+	for range op.Canary {
+		op.CanarySetbacks = append(op.CanarySetbacks, r.uint32())
 	}
-	o.CanaryTasks = r.uint32()
-	o.CanaryFailed = r.uint32()
+	op.CanaryTasks = r.uint32()
+	op.CanaryFailed = r.uint32()
+
 	for range r.uintMax(maxOperationErrors) {
-		o.Errors = append(o.Errors, OperationError{
+		op.Errors = append(op.Errors, OperationError{
 			ID:    ID(r.uint()),
 			Code:  Code(r.byteMax(byte(codeCount - 1))),
 			State: State(r.byteMax(byte(stateCount - 1))),
 		})
 	}
-	o.Why = strings.Clone(r.string())
-	o.StartedAt = r.int()
-	o.UpdatedAt = r.int()
-	o.EndedAt = r.int()
-	o.NextAt = r.int()
+
+	op.Why = strings.Clone(r.string())
+	op.StartedAt = r.int()
+	op.UpdatedAt = r.int()
+	op.EndedAt = r.int()
+	op.NextAt = r.int()
 	if version == taggedOperation {
-		r.tail(o)
+		r.tail(op)
 	}
-	if r.bad || o.check(SupportedLevel) != OK || o.Stage < stageOne {
+
+	if r.bad || op.check(SupportedLevel) != OK || op.Stage < stageOne {
 		return nil, errCorrupt
 	}
-	return o, r.done()
+	return op, r.done()
 }
 
 // operation loads the record of a bulk operation.
 func (l *Loader) operation(id uint64, value []byte) error {
 	m := l.m
-	o, err := readOperation(ID(id), value)
+	op, err := readOperation(ID(id), value)
 	if err != nil || ID(id) >= m.nextID {
 		return errCorrupt
 	}
-	m.operations.all[o.ID] = o
-	m.operations.newest = o.ID
-	m.operations.hashes.changed(o)
-	if !o.State.Ended() {
+
+	m.operations.all[op.ID] = op
+	m.operations.newest = op.ID
+	m.operations.hashes.changed(op)
+	if !op.State.Ended() {
 		m.operations.unfinished++
 		return nil
 	}
-	m.armOperationRemoval(o)
+	m.armOperationRemoval(op)
 	return nil
 }
