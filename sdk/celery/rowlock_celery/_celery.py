@@ -136,7 +136,8 @@ class LeasedRequest(Request):
         if not self._has_slot:
             self._has_slot = True
             if self._lease.is_over or self.revoked():
-                # A skip passes the slot to the next request at once, so many in a row would overflow the stack.
+                # Skipping a task frees its slot, and the next request is then submitted within the same call. Many skipped
+                # tasks in a row would overflow the stack, so this one is skipped later.
                 self._submit_later()
                 return None
             if not self._ask(self._submit_later):

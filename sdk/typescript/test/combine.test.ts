@@ -88,7 +88,7 @@ describe("combine", { timeout: 240_000, concurrency: true }, () => {
     for (const receipt of receipts) assert.deepEqual(await client.result(receipt), ["undefined undefined", receipt.id]);
   });
 
-  it("leaves a stuck handler behind a hung call, and goes on", async () => {
+  it("leaves a stuck handler behind a hung call, and continues", async () => {
     let release = (): void => {};
     const hung = new Promise<void>((resolve) => {
       release = resolve;
