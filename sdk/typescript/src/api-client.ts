@@ -2,7 +2,6 @@ import type { query } from "./api.js";
 import type { CallOptions } from "./call.js";
 import type { Codec } from "./codec.js";
 import type { Encoding } from "./encode.js";
-import type { Receipt } from "./errors.js";
 import type { Call, Caller } from "./link.js";
 
 /** The part of `Client` that its services, such as `Queues`, use. They cannot import `Client`, because it imports them. */
@@ -13,14 +12,4 @@ export interface ApiClient {
   call<T>(method: Call["method"], path: string, body?: object, options?: CallOptions): Promise<T>;
   change<T>(method: "POST" | "PUT" | "DELETE", path: string, body?: object, options?: CallOptions): Promise<T>;
   pages<T extends object>(path: string, parameters: Parameters<typeof query>[0]): AsyncIterable<T>;
-}
-
-/** A task's ID, or the receipt that `enqueue` returned. */
-export type TaskRef<Result = unknown> = string | Receipt<Result>;
-
-/** Names the task that has a unique key. A finished task has its key only until the end of `uniqueFor`. */
-export interface TaskKey {
-  /** Default: `default`. */
-  queue?: string | undefined;
-  unique: string;
 }

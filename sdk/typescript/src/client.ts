@@ -1,15 +1,15 @@
 import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { fromApi, part, query } from "./api.js";
-import type { TaskKey, TaskRef } from "./api-client.js";
 import { Batches } from "./batches.js";
 import type { CallOptions, Logger } from "./call.js";
 import { type Change, changeList, changeTasks } from "./changes.js";
+import { type ClientConfig, checkConfig, checkTls, loggerOf, patienceOf } from "./client-config.js";
 import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
-import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
+import { connectionOf } from "./connection.js";
 import { type Duration, delayOf, isNegative, milliseconds, seconds, sleep } from "./duration.js";
-import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
+import { type Encoding, encodeReplacement, encodeTask } from "./encode.js";
 import type { Receipt } from "./errors.js";
 import { PartialError, RowlockError, requireSupport } from "./errors.js";
 import { requireName } from "./holds.js";
@@ -18,7 +18,6 @@ import {
   hasEnded,
   lastError,
   payloadKind,
-  rawResults,
   resultOf,
   type State,
   type TaskInfo,
@@ -26,11 +25,12 @@ import {
 } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { withLease } from "./lease.js";
-import { type Call, type Caller, Link, type Patience } from "./link.js";
+import { type Call, type Caller, Link } from "./link.js";
 import { Operations } from "./operations.js";
 import { mergeOptions, ownOptions, type TaskOptions, timestamp } from "./options.js";
 import { Producer } from "./producer.js";
 import { Queues } from "./queues.js";
+import { checkKind, resultSchemas, type TaskReceipt, wantedKinds, withTypedResult } from "./receipts.js";
 import { Schedules } from "./schedules.js";
 import { type StepInfo, stepInfo } from "./steps/info.js";
 import {
@@ -44,6 +44,16 @@ import {
 import type { Entry, Page } from "./steps/store.js";
 import { readStream, type StreamEvent } from "./steps/stream-reader.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
+import {
+  checkPage,
+  checkPageCall,
+  checkQuery,
+  type PageQuery,
+  parametersOf,
+  type Query,
+  type TaskPage,
+} from "./task-query.js";
+import { idOf, idsOf, isKey, type TaskKey, type TaskRef } from "./task-ref.js";
 import {
   CALL_OPTIONS,
   callOptions,
@@ -68,79 +78,6 @@ import type { ThreadData } from "./worker/messages.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
 import { Workflows } from "./workflows.js";
 
-/** A client's options. Connection settings can also come from the environment. */
-export interface ClientConfig extends ConnectionConfig {
-  /** The time limit of a call, including its retries. 0 disables retries. Default: 30 s. */
-  retryFor?: Duration | undefined;
-  /** How long one server has to respond before the next is tried. Default: 10 s. */
-  attemptTimeout?: Duration | undefined;
-  /** How many enqueue requests may be in flight at once, 1 to 16. Default: 4. */
-  inFlight?: number | undefined;
-  /** Transforms payloads and results, for example to encrypt them. Default: the key file in `ROWLOCK_PAYLOAD_KEYS`. */
-  codec?: Codec | undefined;
-  /** Receives messages about lost connections and failed tasks. `null` disables them. Default: `console`. */
-  logger?: Logger | null | undefined;
-  /** Functions that see, and may replace, every task that this client enqueues. */
-  middleware?: readonly EnqueueMiddleware[] | undefined;
-  /**
-   * By default, a value that would arrive in another form, such as a URL as a string, is logged once, and one that would lose data,
-   * such as a Map, is refused. If true, both are refused. If false, all values are converted as by `JSON.stringify`, without checks.
-   */
-  strictValues?: boolean | undefined;
-}
-
-const USE_ADDRS = "use addrs";
-const checkConfig = optionCheck<ClientConfig>(
-  "a client",
-  {
-    addrs: true,
-    token: true,
-    tokenFile: true,
-    tls: true,
-    retryFor: true,
-    attemptTimeout: true,
-    inFlight: true,
-    codec: true,
-    logger: true,
-    middleware: true,
-    strictValues: true,
-  },
-  { url: USE_ADDRS, addr: USE_ADDRS, host: USE_ADDRS, port: USE_ADDRS, connection: USE_ADDRS },
-);
-
-/** The criteria of `list`. A task must match all of them. */
-export interface Query {
-  queue?: string | undefined;
-  kind?: string | undefined;
-  /** Either live or finished states. Default: all live states. */
-  states?: readonly State[] | undefined;
-  /** A CEL filter, such as `payload.to == "ada@example.com"`. */
-  where?: string | undefined;
-  batchId?: string | undefined;
-  workerId?: string | undefined;
-  /** The name of a signal or mailbox that the task waits for. */
-  waitingFor?: string | undefined;
-  /** Lists the most recently finished or enqueued tasks first. */
-  newestFirst?: boolean | undefined;
-  omitPayload?: boolean | undefined;
-}
-
-/** The criteria of `page`, and the page to return. */
-export interface PageQuery extends Query {
-  /** The `nextCursor` of the previous page, which had the same criteria. */
-  cursor?: string | undefined;
-  /** 1 to 1,000. Default: 100. */
-  pageSize?: number | undefined;
-}
-
-/** One page of a list of tasks. */
-export interface TaskPage {
-  tasks: TaskInfo[];
-  /** Empty on the last page. A short or empty page need not be the last. */
-  nextCursor: string;
-}
-
-const checkTls = optionCheck<TlsConfig>("tls", { ca: true, cert: true, key: true });
 const checkGet = optionCheck("get", { omitPayload: true, signal: true });
 const checkWait = optionCheck("wait", { signal: true, timeout: true });
 const checkLeft = optionCheck("waitUntilLeft", { signal: true, timeout: true });
@@ -167,33 +104,7 @@ const checkWatch = optionCheck<WatchQuery>(
   { ids: true, queue: true, kind: true, states: true, progress: true, after: true, onPosition: true },
   { state: "use states", signal: "pass it in the second argument, as in watch(query, { signal })" },
 );
-const CRITERIA: Record<keyof Query, true> = {
-  queue: true,
-  kind: true,
-  states: true,
-  where: true,
-  batchId: true,
-  workerId: true,
-  waitingFor: true,
-  newestFirst: true,
-  omitPayload: true,
-};
-const USE_STATES = { state: "use states", status: "use states", types: "use states" };
-const checkQuery = optionCheck<Query>("list", CRITERIA, USE_STATES);
-const checkPage = optionCheck<PageQuery>(
-  "page",
-  { ...CRITERIA, cursor: true, pageSize: true },
-  { ...USE_STATES, limit: "use pageSize" },
-);
-const IN_QUERY = "pass it in the first argument";
-const checkPageCall = optionCheck("page", { signal: true }, { cursor: IN_QUERY, pageSize: IN_QUERY });
 const checkEdit = destructiveCheck("edit", CALL_OPTIONS);
-
-/** A receipt that knows its client. `state` is not enumerable, so the receipt is copied and serialized as plain data. */
-export interface TaskReceipt<Result = unknown> extends Receipt<Result> {
-  /** Returns the task's current state without waiting for it to finish, or throws `not_found`. */
-  state(options?: { signal?: AbortSignal }): Promise<State>;
-}
 
 /** The changes that `edit` or `correct` applies to a task. */
 export interface Correction {
@@ -229,20 +140,11 @@ interface OutputAnswer {
   state: State;
 }
 
-/** The result schemas of the types that were enqueued. Receipts stay plain data. */
-const resultSchemas = new WeakMap<Receipt, StandardSchema>();
-/** The kinds that were enqueued, for the receipts that name an existing task. */
-const wantedKinds = new WeakMap<Receipt, string>();
-
-const DEFAULT_RETRY = 30_000;
-const DEFAULT_ATTEMPT = 10_000;
 /** The duration of one long poll of `wait`, in seconds. */
 const WAIT = 30;
 /** How many tasks `edit` or `correct` reads at once. Each read needs a connection. */
 const MAX_READS = 32;
 const BY_KEY = "finding a task by its unique key";
-const SILENT: Logger = { info: () => {}, warn: () => {} };
-
 /** The response to a long poll. */
 interface WaitAnswer {
   task: ApiTask;
@@ -835,45 +737,6 @@ export class Client {
   }
 }
 
-/** Returns the criteria of a list in the API's form. */
-function parametersOf(q: Query): Parameters<typeof query>[0] {
-  return {
-    queue: q.queue,
-    kind: q.kind,
-    states: q.states,
-    where: q.where,
-    batch_id: q.batchId,
-    worker_id: q.workerId,
-    waiting_for: q.waitingFor,
-    newest_first: q.newestFirst,
-    omit_payload: q.omitPayload,
-  };
-}
-
-/** Returns the kind that was enqueued, if a unique key gave its receipt a task of another kind. */
-function otherKind(ref: TaskRef, kind: string): string | undefined {
-  const wanted = typeof ref === "string" ? undefined : wantedKinds.get(ref);
-  return wanted === kind ? undefined : wanted;
-}
-
-function checkKind(ref: TaskRef, kind: string): void {
-  const wanted = otherKind(ref, kind);
-  if (wanted === undefined) return;
-  const remedy = (ref as Receipt).existing ? "give each kind its own unique keys" : "pass the definition of that kind";
-  const advice = `${remedy}, or ask for the result by ID`;
-  throw new RowlockError("conflict", `task ${idOf(ref)} is of kind "${kind}", not "${wanted}": ${advice}`, {
-    existingId: idOf(ref),
-  });
-}
-
-/** Restores the dates, bigints and bytes in a task's result, if the reference is a receipt whose type has a result schema. */
-async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promise<TaskInfo<Result>> {
-  const schema = typeof ref === "string" ? undefined : resultSchemas.get(ref);
-  const raw = rawResults.get(t);
-  if (schema && raw && !otherKind(ref, t.kind)) t.result = await decodeResult(schema, raw);
-  return t as TaskInfo<Result>;
-}
-
 /** Throws if a reschedule's argument has no time or priority and is not `{}`, because it would run the task now. */
 function requireTimeOrPriority(to: unknown): void {
   if (isRecord(to)) {
@@ -887,40 +750,9 @@ function requireTimeOrPriority(to: unknown): void {
   );
 }
 
-function patienceOf({ retryFor, attemptTimeout }: ClientConfig): Patience {
-  const usual = (process.env.ROWLOCK_CALL_TIMEOUT?.trim() || DEFAULT_RETRY) as Duration;
-  return {
-    retryFor: retryFor === undefined ? milliseconds(usual, "ROWLOCK_CALL_TIMEOUT") : milliseconds(retryFor, "retryFor"),
-    attemptTimeout: milliseconds(attemptTimeout ?? DEFAULT_ATTEMPT, "attemptTimeout"),
-  };
-}
-
-/** Returns the logger that a configuration selects. */
-export function loggerOf({ logger }: ClientConfig): Logger {
-  return logger === null ? SILENT : (logger ?? console);
-}
-
-/** Returns the ID in a task reference. */
-export function idOf(ref: TaskRef): string {
-  const id = typeof ref === "string" ? ref : ref?.id;
-  if (typeof id === "string" && id !== "") return id;
-  throw new RowlockError("invalid", `a task's ID is missing: ${JSON.stringify(ref) ?? "undefined"} was given`);
-}
-
-/** Reports whether a reference is a unique key. An object with an ID is not, whatever else it has. */
-function isKey(ref: unknown): ref is TaskKey {
-  return typeof ref === "object" && ref !== null && "unique" in ref && (ref as { id?: unknown }).id === undefined;
-}
-
 /** Returns the fields that identify the recipient of a signal. */
 function targetOf(to: Exclude<Recipient, NewTask>, logger: Logger): Record<string, string> {
   const byKey = typeof to === "object" && to !== null && "unique" in to;
   if (byKey) checkKey(to, logger);
   return byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
-}
-
-function idsOf(refs: TaskRef | readonly TaskRef[]): string[] {
-  if (Symbol.asyncIterator in Object(refs))
-    throw new RowlockError("invalid", "an iterator was given instead of tasks: collect them in an array first");
-  return (Array.isArray(refs) ? refs : [refs]).map(idOf);
 }

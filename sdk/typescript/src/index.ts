@@ -1,21 +1,11 @@
 /** The Rowlock SDK, for enqueueing and running tasks. See README.md. */
 
-export type { TaskKey, TaskRef } from "./api-client.js";
 export type { BatchCallback, BatchInfo, NewBatch } from "./batches.js";
 export type { Breaker, OpenBreakers } from "./breakers.js";
 export type { CallOptions, Logger } from "./call.js";
 export type { Change } from "./changes.js";
-export {
-  Client,
-  type ClientConfig,
-  type Correction,
-  type Explanation,
-  type PageQuery,
-  type Query,
-  type TaskOutput,
-  type TaskPage,
-  type TaskReceipt,
-} from "./client.js";
+export { Client, type Correction, type Explanation, type TaskOutput } from "./client.js";
+export type { ClientConfig } from "./client-config.js";
 export type { Codec } from "./codec.js";
 export type { ConnectionConfig, TlsConfig } from "./connection.js";
 export type { Duration } from "./duration.js";
@@ -36,6 +26,7 @@ export {
   type Transaction,
 } from "./outbox.js";
 export type { FairKey, KeyLimits, KeyQuery, QueueInfo, QueueSettings, Rate } from "./queues.js";
+export type { TaskReceipt } from "./receipts.js";
 export {
   type Backfilled,
   type DeclaredSchedule,
@@ -55,6 +46,8 @@ export type { RunOptions, StepOptions } from "./steps/options.js";
 export { type SignalOptions, type Steps, steps } from "./steps/steps.js";
 export type { StreamEvent } from "./steps/stream-reader.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
+export type { PageQuery, Query, TaskPage } from "./task-query.js";
+export type { TaskKey, TaskRef } from "./task-ref.js";
 export type { StandardSchema } from "./values/schema.js";
 export type { TaskEvent, WatchQuery } from "./watch.js";
 export type { WorkerMiddleware } from "./worker/attempt.js";

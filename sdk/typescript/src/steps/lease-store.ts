@@ -1,11 +1,20 @@
+// The journal of a leased task, which is read and written through the API under the lease's token.
+//
+// The steps of an attempt see only a `JournalStore` (store.ts). `LeaseStore` implements it with the parts that all
+// tasks of a worker share: the codec, the cache of journals (cache.ts), and the writer of requests (writer.ts).
+//
+// The results of writes can change how many attempts the task has left. The store records that in the lease, where
+// `isLastAttempt` reads it. If the server refuses the token or no longer has the task, the store revokes the lease,
+// which stops the handler.
+
 import { part, query } from "../api.js";
 import { entrySubject, valueSubject } from "../codec.js";
 import { type Encoding, encodeTask } from "../encode.js";
 import { isOverload, RowlockError } from "../errors.js";
 import type { NewTask } from "../task.js";
 import { checkSize } from "../values/size.js";
+import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
 import type { StopCause } from "../worker/outcome.js";
-import { decodeStored, type LeasedTask } from "../worker/running.js";
 import type { JournalCache } from "./cache.js";
 import {
   DEPLOYS_LEVEL,
@@ -49,13 +58,14 @@ export interface JournalLease extends Holder {
 export function isLastAttempt(lease: JournalLease): boolean {
   const left = lease.attemptsLeft ?? lease.given.attempts_left;
   if (left) return left === 1;
+
   const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = lease.given;
   // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
   const counted = journal ? attempt : attempt - worker_deaths;
   return (lease.hasProgressed ? 1 : counted) >= max_attempts;
 }
 
-/** A journal that is read and written through the API, under a lease's token. */
+/** The journal of one lease. `JournalStore` documents its public members. */
 export class LeaseStore implements JournalStore {
   constructor(
     private readonly access: JournalAccess,
@@ -74,11 +84,6 @@ export class LeaseStore implements JournalStore {
     return this.access.encoding.strictValues;
   }
 
-  warn(key: string, message: string): void {
-    const { kind } = this.lease.given;
-    this.access.encoding.warn(`${kind} ${key}`, `in a task of kind ${JSON.stringify(kind)}, ${message}`);
-  }
-
   get stopped(): StopCause | undefined {
     return this.lease.stopped;
   }
@@ -87,8 +92,13 @@ export class LeaseStore implements JournalStore {
     return isLastAttempt(this.lease);
   }
 
+  warn(key: string, message: string): void {
+    const { kind } = this.lease.given;
+    this.access.encoding.warn(`${kind} ${key}`, `in a task of kind ${JSON.stringify(kind)}, ${message}`);
+  }
+
   load(): Promise<Page> {
-    return this.access.cache.read(this.lease.given.id, (after, since) => this.#read(after, since));
+    return this.access.cache.read(this.lease.given.id, (after, since) => this.#readPage(after, since));
   }
 
   noteStep(): void {
@@ -96,80 +106,112 @@ export class LeaseStore implements JournalStore {
   }
 
   async write(write: Write): Promise<Written> {
-    const { lease } = this;
-    // A write has a value or an error, but not both.
-    const plain = write.value ?? write.error_detail;
-    const encoded = plain?.length
-      ? this.access.encoding.codec.encode(entrySubject(write.kind ?? "", write.name ?? ""), plain)
-      : undefined;
-    const message = this.#message(
-      write,
-      encoded === undefined || encoded instanceof Uint8Array ? encoded : await encoded,
-    );
+    const output = this.#encode(write);
+    // Only a promise is awaited, so that a synchronous codec does not delay the write.
+    const encoded = output === undefined || output instanceof Uint8Array ? output : await output;
+    const message = apiWrite(this.lease.given, write, encoded);
+
     for (let failures = 1; ; failures++) {
       try {
-        const result = await this.access.writer.write(message, lease);
-        if (write.isProgress && !result.existing) lease.hasProgressed = true;
-        else if (write.undoesProgress) lease.hasProgressed = false;
-        // Responses arrive in any order, but only `forget` can lower the count.
-        const least = write.forget?.length ? 0 : (lease.attemptsLeft ?? 0);
-        if (result.attempts_left) lease.attemptsLeft = Math.max(result.attempts_left, least);
+        const result = await this.access.writer.write(message, this.lease);
+        this.#countAttempts(write, result);
         return result;
-      } catch (e) {
+      } catch (error) {
         // The step has run, so giving up would repeat its effect.
-        if (write.kind !== "step" || write.interrupt || !RowlockError.is(e) || !isOverload(e)) return this.#fail(e);
-        await pause(e, failures);
-        if (!lease.isHeld) return this.#fail(leaseLost());
+        const mustRetry = write.kind === "step" && !write.interrupt;
+        if (!mustRetry || !RowlockError.is(error) || !isOverload(error)) return this.#fail(error);
+
+        await pause(error, failures);
+        if (!this.lease.isHeld) return this.#fail(leaseLost());
       }
     }
   }
 
   async open(entry: Entry): Promise<Uint8Array> {
-    const value = entry.value_omitted ? await this.#fetch(entry) : entry.value;
+    const value = entry.value_omitted ? await this.#fetchOmitted(entry) : entry.value;
     if (!value) return new Uint8Array();
+
     const { encoding, refusePlain } = this.access;
-    const what = `the value of ${entry.kind} "${entry.name}"`;
-    return decodeStored(encoding.codec, valueSubject(entry), value, what, refusePlain);
+    const description = `the value of ${entry.kind} "${entry.name}"`;
+    return decodeStored(encoding.codec, valueSubject(entry), value, description, refusePlain);
   }
 
   encodeChild(task: NewTask): Promise<object> {
     return encodeTask(this.access.encoding, task);
   }
 
-  /** Converts a write to the API's form, without the fields that the cluster's feature level lacks. */
-  #message(write: Write, encoded: Uint8Array | undefined): object {
-    const { id: task_id, token, feature_level = 0 } = this.lease.given;
-    const { kind, name = "", error, seconds, revision, save_number, child, forget, cancel, ...rest } = write;
-    const { value: plain, error_detail: _, isProgress: _p, undoesProgress: _u, run, stopped, backoff, ...rules } = rest;
-    if (encoded && plain) checkSize(encoded, `the value of ${kind} "${name}"`);
-    const value = encoded && plain && base64(encoded);
-    const message = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
-    if (feature_level < RULES_LEVEL) return message;
-    const error_detail = encoded && !plain && encoded.length <= MAX_DETAIL ? base64(encoded) : undefined;
-    Object.assign(message, rules, { confirms_failures: true, error_detail });
-    if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff, save_number });
-    return feature_level < RUN_LEVEL ? message : Object.assign(message, run && { run }, stopped && { stopped });
+  /** Passes the value or the error detail of a write through the codec. A write never has both. */
+  #encode(write: Write): Uint8Array | Promise<Uint8Array> | undefined {
+    const plain = write.value ?? write.error_detail;
+    if (!plain?.length) return undefined;
+
+    const subject = entrySubject(write.kind ?? "", write.name ?? "");
+    return this.access.encoding.codec.encode(subject, plain);
   }
 
-  #read(after: number, since?: string): Promise<Page> {
+  /** Records in the lease how a write has changed the count of the task's attempts. */
+  #countAttempts(write: Write, result: Written): void {
+    const { lease } = this;
+    if (write.isProgress && !result.existing) lease.hasProgressed = true;
+    else if (write.undoesProgress) lease.hasProgressed = false;
+
+    // Responses arrive in any order, but only `forget` can lower the count.
+    const least = write.forget?.length ? 0 : (lease.attemptsLeft ?? 0);
+    if (result.attempts_left) lease.attemptsLeft = Math.max(result.attempts_left, least);
+  }
+
+  /** Reads the page of the journal that follows the entry with the number `after`. */
+  #readPage(after: number, since?: string): Promise<Page> {
     const { id, token } = this.lease.given;
     const path = `/journals/${part(id)}${query({ token, after, since })}`;
-    return this.access.writer.read(path, this.lease).catch((e) => this.#fail(e));
+    return this.access.writer.read(path, this.lease).catch((error) => this.#fail(error));
   }
 
-  async #fetch({ kind, name, number, child_id = "" }: Entry): Promise<string | undefined> {
+  /** Returns, in base64, a value that the server has omitted from an entry. That of a child is its task's result. */
+  async #fetchOmitted({ kind, name, number, child_id = "" }: Entry): Promise<string | undefined> {
     if (kind === "child") return this.access.writer.result(child_id, this.lease);
-    const entry = (await this.#read(number - 1)).entries?.[0];
+
+    const page = await this.#readPage(number - 1);
+    const entry = page.entries?.[0];
     if (entry?.number === number && !entry.value_omitted) return entry.value;
     throw new RowlockError("state", `the journal no longer has the value of ${kind} "${name}"`);
   }
 
-  async #fail(e: unknown): Promise<never> {
-    const gone = RowlockError.is(e, "not_found") && e.reason === "not_found";
-    if (!gone && !RowlockError.is(e, "stale_lease")) throw e;
+  /** Throws the error of a request. If it shows that the lease is lost, revokes the lease and throws `stale_lease`. */
+  async #fail(error: unknown): Promise<never> {
+    const isTaskGone = RowlockError.is(error, "not_found") && error.reason === "not_found";
+    if (!isTaskGone && !RowlockError.is(error, "stale_lease")) throw error;
+
     await this.lease.revoke();
-    throw new RowlockError("stale_lease", "the lease is lost", { cause: e });
+    throw new RowlockError("stale_lease", "the lease is lost", { cause: error });
   }
+}
+
+/**
+ * Converts a write to the API's form, without the fields that the cluster's feature level lacks. `encoded` is the
+ * write's value or error detail after the codec.
+ */
+function apiWrite(task: LeasedTask, write: Write, encoded: Uint8Array | undefined): object {
+  const { id: task_id, token, feature_level = 0 } = task;
+  const { kind, name = "", error, seconds, revision, child, forget, cancel, ...others } = write;
+  const { run, stopped, backoff, save_number, ...rest } = others;
+  // These four are not sent as they are. The remaining fields are sent from RULES_LEVEL on.
+  const { value: plainValue, error_detail: _detail, isProgress: _progress, undoesProgress: _undoes, ...rules } = rest;
+
+  let value: string | undefined;
+  let error_detail: string | undefined;
+  if (encoded && plainValue) {
+    checkSize(encoded, `the value of ${kind} "${name}"`);
+    value = base64(encoded);
+  } else if (encoded && encoded.length <= MAX_DETAIL) {
+    error_detail = base64(encoded);
+  }
+
+  const message = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
+  if (feature_level >= RULES_LEVEL) Object.assign(message, rules, { confirms_failures: true, error_detail });
+  if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff, save_number });
+  if (feature_level >= RUN_LEVEL) Object.assign(message, run && { run }, stopped && { stopped });
+  return message;
 }
 
 function base64(bytes: Uint8Array): string {

@@ -1,12 +1,13 @@
 // Sends signals, messages and the results of steps to tasks.
 import { randomUUID } from "node:crypto";
-import type { ApiClient, TaskRef } from "../api-client.js";
+import type { ApiClient } from "../api-client.js";
 import type { CallOptions } from "../call.js";
 import { entrySubject } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { RowlockError } from "../errors.js";
 import { withLease } from "../lease.js";
 import type { NewTask } from "../task.js";
+import type { TaskRef } from "../task-ref.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "../unknown-options.js";
 import { snapshot } from "../values/policy.js";
 import { encodeRecorded } from "../values/recorded.js";

@@ -2,7 +2,8 @@
 
 import { AssertionError } from "node:assert";
 import { inspect } from "node:util";
-import { Client, type ClientConfig, loggerOf } from "../client.js";
+import { Client } from "../client.js";
+import { type ClientConfig, loggerOf } from "../client-config.js";
 import { PLAIN } from "../codec.js";
 import { type Duration, milliseconds } from "../duration.js";
 import { RowlockError } from "../errors.js";
@@ -16,9 +17,10 @@ import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
 import { attempt, type Settled, warnOfMissedSteps } from "../worker/attempt.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
+import { runningTask } from "../worker/leased-task.js";
 import type { ThreadData } from "../worker/messages.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
-import { type RunningTask, runningTask, type Surroundings } from "../worker/running.js";
+import type { RunningTask, Surroundings } from "../worker/running.js";
 import { inProcess } from "../worker/sandbox.js";
 import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";

@@ -3,7 +3,7 @@ import { errorOf } from "../errors.js";
 import type { Settled } from "../worker/attempt.js";
 import type { ApiOutcome } from "../worker/exchange.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
-import type { LeasedTask } from "../worker/running.js";
+import type { LeasedTask } from "../worker/leased-task.js";
 import type { Stored } from "./records.js";
 
 /** A task that has started. The controller is aborted if it is cancelled. */

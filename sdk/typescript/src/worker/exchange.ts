@@ -4,8 +4,8 @@ import { performance } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import type { Caller } from "../link.js";
+import type { LeasedTask } from "./leased-task.js";
 import type { Suspension } from "./outcome.js";
-import type { LeasedTask } from "./running.js";
 
 // This file makes the requests with which a worker reports on its tasks and leases more. Normally one
 // request, `POST /v1/sessions/{id}:exchange` (docs/api/exchange.md), lists the attempts that have started,

@@ -17,10 +17,12 @@ import type { WorkerConfig } from "./config.js";
 import { withErrorType } from "./error-type.js";
 import type { Handlers } from "./handlers.js";
 import type { Lease } from "./lease.js";
+import { runningTask } from "./leased-task.js";
 import { type Failure, failed, isUnexpected, traceOf, waitForKey } from "./outcome.js";
-import { aside, type RunningTask, runningTask, type StepStream, type Surroundings, type TaskLog } from "./running.js";
+import { aside, type RunningTask, type StepStream, type Surroundings, type TaskLog } from "./running.js";
 import { RUNNING_STEPS_LEVEL } from "./running-steps.js";
-import { CLEANUP_TIME, SandboxPool, sandboxOf } from "./sandbox.js";
+import { sandboxOf } from "./sandbox.js";
+import { CLEANUP_TIME, SandboxPool } from "./sandbox-pool.js";
 import { StreamSender } from "./stream-sender.js";
 
 /** Output is sent in chunks of this many bytes. */

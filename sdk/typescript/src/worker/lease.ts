@@ -1,8 +1,9 @@
 import { performance } from "../clock.js";
 import { isLastAttempt } from "../steps/lease-store.js";
 import type { Settled } from "./attempt.js";
+import type { LeasedTask } from "./leased-task.js";
 import { type StopCause, Stopped } from "./outcome.js";
-import type { LeasedTask, RunningTask } from "./running.js";
+import type { RunningTask } from "./running.js";
 import type { Session } from "./session.js";
 
 /** Below this feature level, a server may refuse an outcome with `hold_key`. */

@@ -11,8 +11,9 @@ import type { Entry, JournalStore, Page, Terms, Write, Written } from "../steps/
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
+import type { LeasedTask } from "./leased-task.js";
 import { RetryAfter, retryDelayOf, type StopCause } from "./outcome.js";
-import { type LeasedTask, stoppedBy } from "./running.js";
+import { stoppedBy } from "./running.js";
 
 type Call =
   | { load: true }

@@ -3,18 +3,16 @@ import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
 import { performance, setImmediate, wallClock } from "../clock.js";
 import { messageOf, RowlockError } from "../errors.js";
-import { MAX_NAME } from "../steps/journal.js";
-import { MAX_MISSED } from "../steps/replay.js";
-import { ATTEMPTS_LEVEL, DEPLOYS_LEVEL, noteCancelling } from "../steps/store.js";
-import { MAX_MESSAGE, truncate } from "../values/text.js";
+import { noteCancelling } from "../steps/store.js";
+import { apiOutcome, sizeOf } from "./api-outcome.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
-import { type ApiOutcome, Exchange, type ExchangeRequest, type ExchangeResponse } from "./exchange.js";
+import { Exchange, type ExchangeRequest, type ExchangeResponse } from "./exchange.js";
 import type { SessionHeartbeats } from "./heartbeats.js";
 import { Lease } from "./lease.js";
 import { FINISHED, type LeaseBoard } from "./lease-board.js";
-import { failed, MAX_HOLD_REASON, Permanent, type StopCause, Stopped } from "./outcome.js";
-import type { LeasedTask } from "./running.js";
+import type { LeasedTask } from "./leased-task.js";
+import { failed, Permanent, type StopCause, Stopped } from "./outcome.js";
 
 /** The worker, as its session sees it. */
 export interface SessionOwner {
@@ -334,55 +332,4 @@ export class Session {
 function lostContact(): Settled {
   const message = "the worker lost contact with the servers, and stopped the handler";
   return { kind: "failed", error: new Stopped("lease_lost"), message, permanent: false, crashed: true, retryAfter: 0 };
-}
-
-/** Estimates an outcome's size in a request. */
-function sizeOf(outcome: Settled): number {
-  const missed = Math.min(outcome.missed?.length ?? 0, MAX_MISSED) * MAX_NAME;
-  if (outcome.kind === "completed") return missed + (outcome.bytes.length * 4) / 3;
-  if (outcome.kind === "suspended") return missed + outcome.entries.length * 6;
-  if (outcome.kind === "snoozed" && outcome.keyHold) return MAX_HOLD_REASON;
-  return outcome.kind === "failed" ? MAX_MESSAGE : 0;
-}
-
-function apiOutcome(lease: Lease): ApiOutcome {
-  const outcome = apiResult(lease);
-  const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
-  if (lease.hasStartedStep && isReported) outcome.used_steps = true;
-  if (outcome.released && lease.canUndo) outcome.unstarted = true;
-  if (lease.keyHold) outcome.hold_key = { reason: truncate(lease.keyHold.reason, MAX_HOLD_REASON) };
-  const missed = lease.outcome?.missed;
-  if (missed?.length && (lease.given.feature_level ?? 0) >= DEPLOYS_LEVEL)
-    outcome.missed_steps = missed.slice(0, MAX_MISSED);
-  return outcome;
-}
-
-function apiResult({ given: { id: task_id, token }, outcome }: Lease): ApiOutcome {
-  switch (outcome?.kind) {
-    case "completed":
-      return {
-        task_id,
-        token,
-        completed: outcome.bytes.length > 0 ? Buffer.from(outcome.bytes).toString("base64") : "",
-      };
-    case "failed": {
-      const message = truncate(outcome.message, MAX_MESSAGE);
-      if (outcome.crashed) return { task_id, token, crashed: message };
-      return {
-        task_id,
-        token,
-        failed: { message, permanent: outcome.permanent, retry_after_seconds: outcome.retryAfter / 1000 },
-      };
-    }
-    case "suspended":
-      return {
-        task_id,
-        token,
-        suspended: { entries: outcome.entries, first: outcome.first, shielded: outcome.shielded },
-      };
-    case "snoozed":
-      return { task_id, token, snoozed_seconds: outcome.delay / 1000 };
-    default:
-      return { task_id, token, released: true };
-  }
 }
