@@ -22,18 +22,27 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A command that talks to the servers registers ClientFlags, and does its work inside
+// ClientFlags.Run. The connection is the SDK's client, adapted to interactive use: it fails at once
+// if no server is listening (checkReachable), and its errors name the flags that can fix them
+// (invoke).
+
 // ClientFlags configure the connection to the servers.
 type ClientFlags struct {
-	p               *Program
-	addrs           []string
-	addrFlag        *pflag.Flag // nil once the addresses are final
-	tokenFile       string
-	workerToken     string // API token of the worker that runs this program
-	tls             tlsFlags
-	dir             CredentialsDir
+	p *Program
+
+	addrs    []string
+	addrFlag *pflag.Flag // nil once the addresses are final
+
+	tokenFile   string
+	workerToken string // API token of the worker that runs this program
+	tls         tlsFlags
+	dir         CredentialsDir
+
 	callTimeout     time.Duration
 	callTimeoutFlag *pflag.Flag
 	reason          string
+
 	keys            PayloadKeys // registered only by commands that handle payloads
 	warnedEncrypted bool
 
@@ -44,14 +53,19 @@ type ClientFlags struct {
 // ClientFlags registers the connection flags.
 func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 	f := &ClientFlags{p: p}
-	flags.StringSliceVar(&f.addrs, "addr", []string{client.DefaultAddr}, "API addresses of some or all members, host[:port],…, or unix:PATH for an embedded server")
-	flags.StringVar(&f.tokenFile, "token-file", "", "file containing the API token; alternatively, set ROWLOCK_TOKEN")
+	flags.StringSliceVar(&f.addrs, "addr", []string{client.DefaultAddr},
+		"API addresses of some or all members, host[:port],…, or unix:PATH for an embedded server")
+	flags.StringVar(&f.tokenFile, "token-file", "",
+		"file containing the API token; alternatively, set ROWLOCK_TOKEN")
 	flags.DurationVar(&f.callTimeout, "call-timeout", 15*time.Second, "timeout for each request")
 	flags.StringVar(&f.reason, "reason", "", "reason to record in the audit log")
 	f.tls.add(flags)
-	f.dir.Add(flags, "directory with default credentials: "+CredentialCA+" and "+CredentialToken+" for --tls-ca and --token-file, and "+
+	f.dir.Add(flags, "directory with default credentials: "+
+		CredentialCA+" and "+CredentialToken+" for --tls-ca and --token-file, and "+
 		CredentialCert+" and "+CredentialKey+" for --tls-cert and --tls-key")
-	f.addrFlag, f.callTimeoutFlag = flags.Lookup("addr"), flags.Lookup("call-timeout")
+
+	f.addrFlag = flags.Lookup("addr")
+	f.callTimeoutFlag = flags.Lookup("call-timeout")
 	Settings(flags, "addr", "token-file", "call-timeout")
 	return f
 }
@@ -78,19 +92,26 @@ type Connection struct {
 }
 
 // Command makes cmd connect to the servers and call body with its arguments. It returns cmd.
-func (f *ClientFlags) Command(cmd *cobra.Command, body func(ctx context.Context, c *Connection, args []string) error) *cobra.Command {
+func (f *ClientFlags) Command(
+	cmd *cobra.Command, body func(ctx context.Context, c *Connection, args []string) error,
+) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return f.Run(cmd, func(ctx context.Context, c *Connection) error { return body(ctx, c, args) })
+		return f.Run(cmd, func(ctx context.Context, c *Connection) error {
+			return body(ctx, c, args)
+		})
 	}
 	return cmd
 }
 
 // Run connects to the servers, calls body, and closes the connection.
-func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *Connection) error) (err error) {
+func (f *ClientFlags) Run(
+	cmd *cobra.Command, body func(ctx context.Context, c *Connection) error,
+) (err error) {
 	ctx := cmd.Context()
 	if id := cmd.Flags().Lookup("request-id"); id != nil && id.Changed {
 		f.requestID = id.Value.String()
 	}
+
 	config, err := f.Config()
 	if err != nil {
 		return err
@@ -103,14 +124,19 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 		return Usagef("%s", strings.TrimPrefix(err.Error(), "client: "))
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	conn := c.Conn()
+
 	if f.reason != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, access.ReasonHeader, f.reason)
 	}
+	conn := c.Conn()
 	return body(ctx, &Connection{
-		Client: c, TaskAPI: rowlockv1.NewTaskServiceClient(conn), WorkerAPI: rowlockv1.NewWorkerServiceClient(conn),
-		QueueAPI: rowlockv1.NewQueueServiceClient(conn), ClusterAPI: rowlockv1.NewClusterServiceClient(conn),
-		OneAddr:     len(config.Addrs) == 1,
+		Client:  c,
+		OneAddr: len(config.Addrs) == 1,
+
+		TaskAPI:     rowlockv1.NewTaskServiceClient(conn),
+		WorkerAPI:   rowlockv1.NewWorkerServiceClient(conn),
+		QueueAPI:    rowlockv1.NewQueueServiceClient(conn),
+		ClusterAPI:  rowlockv1.NewClusterServiceClient(conn),
 		ScheduleAPI: rowlockv1.NewScheduleServiceClient(conn),
 		BatchAPI:    rowlockv1.NewBatchServiceClient(conn),
 		WorkflowAPI: rowlockv1.NewWorkflowServiceClient(conn),
@@ -124,13 +150,19 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 
 // Ask runs body with a client that is configured from cmd's flags and settings. It serves shell
 // completion, where cmd itself is not run.
-func (p *Program) Ask(ctx context.Context, cmd *cobra.Command, body func(ctx context.Context, c *Connection) error) error {
+func (p *Program) Ask(
+	ctx context.Context, cmd *cobra.Command, body func(ctx context.Context, c *Connection) error,
+) error {
 	if err := p.ResolveSettings(cmd); err != nil {
 		return err
 	}
+
+	// The ClientFlags of cmd are not accessible here, so a stand-in command gets its own, and the
+	// values that were given are copied to them.
 	probe := &cobra.Command{}
 	probe.SetContext(ctx)
 	connect := p.ClientFlags(probe.Flags())
+
 	var problem error
 	probe.Flags().VisitAll(func(flag *pflag.Flag) {
 		given := cmd.Flags().Lookup(flag.Name)
@@ -146,17 +178,21 @@ func (p *Program) Ask(ctx context.Context, cmd *cobra.Command, body func(ctx con
 	if problem != nil {
 		return problem
 	}
+
 	return connect.Run(probe, body)
 }
 
 // Only connects to the server at addr instead of the servers in --addr, with the same credentials.
 func (f *ClientFlags) Only(ctx context.Context, addr string) (*client.Client, error) {
 	one := *f
-	one.addrs, one.addrFlag = []string{addr}, nil
+	one.addrs = []string{addr}
+	one.addrFlag = nil
+
 	config, err := one.Config()
 	if err != nil {
 		return nil, err
 	}
+
 	if err := one.checkReachable(ctx); err != nil {
 		return nil, err
 	}
@@ -166,17 +202,24 @@ func (f *ClientFlags) Only(ctx context.Context, addr string) (*client.Client, er
 // Config returns the SDK configuration that the flags describe.
 func (f *ClientFlags) Config() (client.Config, error) {
 	f.inheritAddrs()
-	config := client.Config{Addrs: f.addrs, OneShot: true, RetryFor: f.callTimeout, Logger: slog.New(slog.DiscardHandler)}
+	config := client.Config{
+		Addrs:    f.addrs,
+		OneShot:  true,
+		RetryFor: f.callTimeout,
+		Logger:   slog.New(slog.DiscardHandler),
+	}
 	if f.callTimeout <= 0 {
 		return config, Usagef("--call-timeout %s: want more than 0", f.callTimeout)
 	}
 	if err := checkAPIAddrs(f.addrs); err != nil {
 		return config, err
 	}
+
 	config.DialOptions = append(config.DialOptions, grpc.WithUnaryInterceptor(f.invoke))
 	if err := f.credentials(&config); err != nil {
 		return config, err
 	}
+
 	var err error
 	config.Codec, err = f.keys.Codec()
 	return config, err
@@ -185,7 +228,8 @@ func (f *ClientFlags) Config() (client.Config, error) {
 // isNoResponse reports whether a connection error means that the peer sent nothing, as opposed to
 // responding in a protocol other than HTTP/2.
 func isNoResponse(message string) bool {
-	return strings.Contains(message, "i/o timeout") || strings.Contains(message, "deadline exceeded") ||
+	return strings.Contains(message, "i/o timeout") ||
+		strings.Contains(message, "deadline exceeded") ||
 		strings.Contains(message, "use of closed network connection")
 }
 
@@ -194,9 +238,13 @@ const maxWaitTaskDuration = time.Minute
 
 // invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name
 // the flags that can fix them.
-func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (f *ClientFlags) invoke(
+	ctx context.Context, method string, request, reply any,
+	cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
 	f.warnEncryptedFilter(request)
 	f.p.addLease(request)
+
 	timeout := f.callTimeout
 	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // WaitTask is a long poll.
 		timeout += maxWaitTaskDuration
@@ -205,31 +253,47 @@ func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply 
 	defer cancel()
 	err := invoke(bounded, method, request, reply, cc, opts...)
 	f.warnReplayed(reply)
-	s := status.Convert(err)
-	wrongPort := fault.WrongPort(s.Message())
-	switch {
-	case s.Code() == codes.DeadlineExceeded && ctx.Err() == nil && bounded.Err() != nil:
-		return status.Errorf(codes.DeadlineExceeded, "no response within %s (--call-timeout)", f.callTimeout)
-	case (s.Code() == codes.Unavailable || wrongPort) && len(s.Details()) == 0: // The error is from the transport, not the API.
-		addr := strings.TrimPrefix(cc.Target(), "passthrough:///")
-		if !wrongPort || !f.tls.used() {
-			if missing := f.tls.diagnose(ctx, addr); missing != "" {
-				return status.Error(codes.Unauthenticated, missing) // This code prevents retries, which cannot succeed.
-			}
-		}
-		if strings.Contains(s.Message(), "first record does not look like a TLS handshake") {
-			return status.Errorf(codes.Unauthenticated, "the server at %s does not use TLS: omit --tls-ca and --tls-cert", addr)
-		}
-		if !wrongPort {
-			break
-		}
-		if isNoResponse(s.Message()) {
-			return status.Errorf(codes.Unavailable, "%s accepts connections but does not respond: "+
-				"the server may be stalled or overloaded; try another with --addr", addr)
-		}
-		return status.Errorf(codes.Unavailable, "%s does not serve the Rowlock API: check the port (default %s)", addr, defaultAPIPort)
+
+	result := status.Convert(err)
+	if result.Code() == codes.DeadlineExceeded && ctx.Err() == nil && bounded.Err() != nil {
+		return status.Errorf(codes.DeadlineExceeded,
+			"no response within %s (--call-timeout)", f.callTimeout)
 	}
-	return err
+	return f.explainTransportError(ctx, cc, err)
+}
+
+// explainTransportError replaces an error of the transport with one that names its likely cause. It
+// returns any other error, including nil, unchanged.
+func (f *ClientFlags) explainTransportError(ctx context.Context, cc *grpc.ClientConn, err error) error {
+	result := status.Convert(err)
+	wrongPort := fault.WrongPort(result.Message())
+	fromTransport := (result.Code() == codes.Unavailable || wrongPort) && len(result.Details()) == 0
+	if !fromTransport {
+		return err
+	}
+
+	// Problems with TLS get the code Unauthenticated, which prevents retries that cannot succeed.
+	addr := strings.TrimPrefix(cc.Target(), "passthrough:///")
+	if !wrongPort || !f.tls.used() {
+		if missing := f.tls.diagnose(ctx, addr); missing != "" {
+			return status.Error(codes.Unauthenticated, missing)
+		}
+	}
+	if strings.Contains(result.Message(), "first record does not look like a TLS handshake") {
+		return status.Errorf(codes.Unauthenticated,
+			"the server at %s does not use TLS: omit --tls-ca and --tls-cert", addr)
+	}
+
+	if !wrongPort {
+		return err
+	}
+	if isNoResponse(result.Message()) {
+		return status.Errorf(codes.Unavailable,
+			"%s accepts connections but does not respond: the server may be stalled or overloaded; try another with --addr",
+			addr)
+	}
+	return status.Errorf(codes.Unavailable,
+		"%s does not serve the Rowlock API: check the port (default %s)", addr, defaultAPIPort)
 }
 
 // probeTimeout limits a connection attempt that only tests an address.
@@ -248,11 +312,13 @@ func (f *ClientFlags) checkReachable(ctx context.Context) error {
 		}
 		problem = err
 	}
+
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return Exitf(ExitUnavailable,
-		"no server at %s (%s): start one with 'rowlock dev', or set --addr or ROWLOCK_ADDR", strings.Join(f.addrs, ", "), Cause(problem))
+		"no server at %s (%s): start one with 'rowlock dev', or set --addr or ROWLOCK_ADDR",
+		strings.Join(f.addrs, ", "), Cause(problem))
 }
 
 // Cause returns the text of the innermost error that err wraps, which is usually the operating

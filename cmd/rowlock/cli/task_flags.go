@@ -17,7 +17,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TaskFlags describe one task.
+// TaskFlags describe one task. The commands that enqueue a task, spawn a child or define a schedule
+// share them.
 type TaskFlags struct {
 	payload      string
 	raw          bool
@@ -34,7 +35,9 @@ type TaskFlags struct {
 	backoff      BackoffFlags
 	dependencies dependencyFlags
 	onFailure    rowlockv1.FailureHandler
-	new          rowlockv1.NewTask
+
+	// new receives the flags that need no conversion, and Changes fills in the rest.
+	new rowlockv1.NewTask
 }
 
 // Add registers the flags.
@@ -42,31 +45,53 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.new.Kind, "kind", "", "task type, which selects the handler")
 	flags.StringVar(&t.payload, "payload", "", "task input: JSON, @file, or - for stdin")
 	flags.BoolVar(&t.raw, "raw", false, "do not validate --payload as JSON")
+
 	flags.DurationVar(&t.delay, "delay", 0, "run the task after this delay")
 	flags.StringVar(&t.at, "at", "", "run the task at this time, such as 2030-01-31T08:00:00Z")
 	flags.Uint32Var(&t.priority, "priority", 5, "priority, from 0 (lowest) to 9 (highest)")
-	flags.Uint32Var(&t.new.MaxAttempts, "max-attempts", 0, "failed attempts before dead-lettering (default: the queue's)")
-	flags.Uint32Var(&t.new.MaxWorkerDeaths, "max-worker-deaths", 0, "worker crashes before quarantine (default: the queue's)")
+
+	flags.Uint32Var(&t.new.MaxAttempts, "max-attempts", 0,
+		"failed attempts before dead-lettering (default: the queue's)")
+	flags.Uint32Var(&t.new.MaxWorkerDeaths, "max-worker-deaths", 0,
+		"worker crashes before quarantine (default: the queue's)")
 	flags.DurationVar(&t.timeout, "timeout", 0, "timeout for each attempt (default: the queue's)")
-	flags.DurationVar(&t.ttl, "ttl", 0, "dead-letter the task if it has not started within this time (default: the queue's)")
-	flags.DurationVar(&t.giveUpAfter, "give-up-after", 0, "stop starting attempts this long after the task is due, and dead-letter it")
-	flags.StringVar(&t.cost, "cost", "", "number of starts that the task counts as under a rate, 1 to 1,000,000 (default 1)")
-	flags.StringVar(&t.new.UniqueKey, "unique-key", "", "deduplication key; only one task in the queue can hold it at a time")
+	flags.DurationVar(&t.ttl, "ttl", 0,
+		"dead-letter the task if it has not started within this time (default: the queue's)")
+	flags.DurationVar(&t.giveUpAfter, "give-up-after", 0,
+		"stop starting attempts this long after the task is due, and dead-letter it")
+	flags.StringVar(&t.cost, "cost", "",
+		"number of starts that the task counts as under a rate, 1 to 1,000,000 (default 1)")
+
+	flags.StringVar(&t.new.UniqueKey, "unique-key", "",
+		"deduplication key; only one task in the queue can hold it at a time")
 	flags.StringVar(&t.uniqueMode, "unique-mode", "",
 		"action if the unique key is in use: reject, return, replace or debounce (default reject)")
-	flags.DurationVar(&t.window, "unique-window", 0, "how long to hold the unique key; 0 holds it until the task finishes")
-	flags.StringVar(&t.new.FairKey, "fair-key", "", "fairness key, such as a tenant ID; keys in a queue take turns")
-	flags.StringVar(&t.new.SingletonKey, "singleton-key", "", "run only one task with this key at a time in the queue")
-	flags.BoolVar(&t.new.Ordered, "ordered", false, "hold --singleton-key until the task finishes, so that tasks run in order")
-	flags.StringVar(&t.new.StickyKey, "sticky-key", "", "prefer the worker that last ran a task with this key in the queue")
-	PairsVar(flags, &t.new.Require, "require", "required worker labels, as key=value; pool=NAME requires a pool")
-	flags.DurationVar(&t.debounce, "debounce-max", 0, "with --unique-mode debounce, maximum delay since the first request; 0 is no limit")
+	flags.DurationVar(&t.window, "unique-window", 0,
+		"how long to hold the unique key; 0 holds it until the task finishes")
+
+	flags.StringVar(&t.new.FairKey, "fair-key", "",
+		"fairness key, such as a tenant ID; keys in a queue take turns")
+	flags.StringVar(&t.new.SingletonKey, "singleton-key", "",
+		"run only one task with this key at a time in the queue")
+	flags.BoolVar(&t.new.Ordered, "ordered", false,
+		"hold --singleton-key until the task finishes, so that tasks run in order")
+	flags.StringVar(&t.new.StickyKey, "sticky-key", "",
+		"prefer the worker that last ran a task with this key in the queue")
+	PairsVar(flags, &t.new.Require, "require",
+		"required worker labels, as key=value; pool=NAME requires a pool")
+	flags.DurationVar(&t.debounce, "debounce-max", 0,
+		"with --unique-mode debounce, maximum delay since the first request; 0 is no limit")
+
 	PairsVar(flags, &t.new.Labels, "label", "task labels, as key=value")
-	flags.StringVar(&t.new.TraceContext, "trace-context", "", "W3C traceparent to continue; 'rowlock enqueue' also reads TRACEPARENT")
+	flags.StringVar(&t.new.TraceContext, "trace-context", "",
+		"W3C traceparent to continue; 'rowlock enqueue' also reads TRACEPARENT")
+
 	flags.StringSliceVar(&t.new.DependsOn, "depends-on", nil, "IDs of tasks that must complete first")
 	flags.StringVar(&t.new.BatchId, "batch", "", "ID of the batch to add the task to")
-	flags.StringVar(&t.onFailure.Kind, "on-failure", "", "kind of the failure task to create if the task becomes a dead letter")
-	flags.StringVar(&t.onFailure.Queue, "on-failure-queue", "", "queue of the failure task (default: the task's)")
+	flags.StringVar(&t.onFailure.Kind, "on-failure", "",
+		"kind of the failure task to create if the task becomes a dead letter")
+	flags.StringVar(&t.onFailure.Queue, "on-failure-queue", "",
+		"queue of the failure task (default: the task's)")
 	t.dependencies.add(flags)
 	t.backoff.Add(flags)
 }
@@ -74,10 +99,16 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 // AddForChild is Add for a child task, which cannot have dependencies or be debounced.
 func (t *TaskFlags) AddForChild(flags *pflag.FlagSet) {
 	t.Add(flags)
-	for _, name := range []string{"depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure", "debounce-max"} {
+	unsupported := []string{
+		"depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure",
+		"debounce-max",
+	}
+	for _, name := range unsupported {
 		flags.Lookup(name).Hidden = true
 	}
-	flags.Lookup("unique-mode").Usage = "action if the unique key is in use: reject or replace (default reject)"
+
+	flags.Lookup("unique-mode").Usage =
+		"action if the unique key is in use: reject or replace (default reject)"
 	flags.Lookup("trace-context").Usage = "W3C traceparent to continue (default: the parent's)"
 }
 
@@ -89,18 +120,23 @@ func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlo
 	}
 	task.Queue = queue
 	if err := taskfile.Check(task); err != nil {
-		return nil, Exitf(ExitUsage, "%s", err) // The message names fields as in a task file, and inFlags converts them to flag names.
+		// The message names fields as in a task file, and inFlags converts them to flag names.
+		return nil, Exitf(ExitUsage, "%s", err)
 	}
 	return task, nil
 }
 
 // Part builds a task from the flags without checking that it is complete.
 func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
-	for _, name := range inheritedFlags { // an explicit zero is unlikely to mean the queue's setting
-		if flag := flags.Lookup(name); flag.Changed && (flag.Value.String() == "0" || flag.Value.String() == "0s") {
-			return nil, Usagef("--%s %s: want more than 0; omit it to use the queue's setting", name, flag.Value)
+	// An explicit zero is unlikely to mean the queue's setting.
+	for _, name := range inheritedFlags {
+		flag := flags.Lookup(name)
+		if flag.Changed && (flag.Value.String() == "0" || flag.Value.String() == "0s") {
+			return nil, Usagef("--%s %s: want more than 0; omit it to use the queue's setting",
+				name, flag.Value)
 		}
 	}
+
 	part, err := t.Changes(p, flags)
 	if err != nil {
 		return nil, err
@@ -119,6 +155,7 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	if err := AtMostOne(flags, "delay", "at"); err != nil {
 		return nil, err
 	}
+
 	var err error
 	if t.new.RunAt, err = p.RunTime(t.at, t.delay); err != nil {
 		return nil, err
@@ -129,6 +166,7 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	if t.new.Backoff, err = t.backoff.Value(flags); err != nil {
 		return nil, err
 	}
+
 	for i, id := range t.new.DependsOn {
 		if t.new.DependsOn[i], err = TaskID(id); err != nil {
 			return nil, err
@@ -142,6 +180,7 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	if err := t.dependencies.set(&t.new); err != nil {
 		return nil, err
 	}
+
 	if t.onFailure.GetKind() != "" || t.onFailure.GetQueue() != "" {
 		t.new.OnFailure = &t.onFailure
 	}
@@ -151,9 +190,13 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	if err := t.setGiveUpAndCost(flags); err != nil {
 		return nil, err
 	}
-	t.new.DelaySeconds, t.new.TimeoutSeconds = max(t.delay, 0).Seconds(), t.timeout.Seconds()
-	t.new.TtlSeconds, t.new.UniqueWindowSeconds = t.ttl.Seconds(), t.window.Seconds()
+
+	t.new.DelaySeconds = max(t.delay, 0).Seconds()
+	t.new.TimeoutSeconds = t.timeout.Seconds()
+	t.new.TtlSeconds = t.ttl.Seconds()
+	t.new.UniqueWindowSeconds = t.window.Seconds()
 	t.new.DebounceMaxSeconds = t.debounce.Seconds()
+
 	if t.new.Payload, err = ReadPayload(p, t.payload, t.raw); err != nil {
 		return nil, err
 	}
@@ -204,20 +247,23 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	default:
 		return jsonPayload([]byte(text), "--payload")
 	}
+
 	payload, err := io.ReadAll(io.LimitReader(source, taskfile.MaxPayloadBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("reading the payload: %w", err)
 	}
 	if len(payload) > taskfile.MaxPayloadBytes {
-		return nil, Usagef("the payload exceeds the limit of %d MiB: "+
-			"store it elsewhere and enqueue a reference to it; see %s", taskfile.MaxPayloadBytes>>20, largevalue.Guide)
+		return nil, Usagef(
+			"the payload exceeds the limit of %d MiB: store it elsewhere and enqueue a reference to it; see %s",
+			taskfile.MaxPayloadBytes>>20, largevalue.Guide)
 	}
+
 	if raw {
 		return payload, nil
 	}
 	clean, err := jsonPayload(payload, "--payload "+text)
-	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") { // Stdin and files not named *.json can contain any bytes.
-		return payload, nil
+	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") {
+		return payload, nil // Stdin and files not named *.json can contain any bytes.
 	}
 	return clean, err
 }
@@ -229,8 +275,8 @@ func jsonPayload(payload []byte, source string) ([]byte, error) {
 		err = input.CheckJSON(text)
 	}
 	if err != nil {
-		return nil, Usagef("%s is not valid JSON (%s): fix it, "+
-			"or pass --raw to send it unchanged", source, strings.TrimPrefix(err.Error(), "not JSON: "))
+		return nil, Usagef("%s is not valid JSON (%s): fix it, or pass --raw to send it unchanged",
+			source, strings.TrimPrefix(err.Error(), "not JSON: "))
 	}
 	return text, nil
 }
@@ -245,25 +291,34 @@ type dependencyFlags struct {
 func (k *dependencyFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&k.failure, "depends-on-failure", nil,
 		"IDs of tasks that must fail first; if any completes, this task is cancelled (not_needed)")
-	flags.StringSliceVar(&k.end, "depends-on-end", nil, "IDs of tasks that must finish first, with any outcome")
-	flags.BoolVar(&k.cancel, "cancel-on-parent-failure", false, "cancel the task instead of dead-lettering it if a required parent fails")
+	flags.StringSliceVar(&k.end, "depends-on-end", nil,
+		"IDs of tasks that must finish first, with any outcome")
+	flags.BoolVar(&k.cancel, "cancel-on-parent-failure", false,
+		"cancel the task instead of dead-lettering it if a required parent fails")
 }
 
-func (k *dependencyFlags) set(t *rowlockv1.NewTask) error {
-	for _, list := range []struct {
+// set adds the dependencies and the policy for a failed parent to a task.
+func (k *dependencyFlags) set(task *rowlockv1.NewTask) error {
+	lists := []struct {
 		ids  []string
 		when rowlockv1.Dependency_When
-	}{{k.failure, rowlockv1.Dependency_failure}, {k.end, rowlockv1.Dependency_any}} {
+	}{
+		{k.failure, rowlockv1.Dependency_failure},
+		{k.end, rowlockv1.Dependency_any},
+	}
+	for _, list := range lists {
 		for _, arg := range list.ids {
 			id, err := TaskID(arg)
 			if err != nil {
 				return err
 			}
-			t.Dependencies = append(t.Dependencies, &rowlockv1.Dependency{TaskId: id, When: list.when})
+			dependency := &rowlockv1.Dependency{TaskId: id, When: list.when}
+			task.Dependencies = append(task.Dependencies, dependency)
 		}
 	}
+
 	if k.cancel {
-		t.OnParentFailure = rowlockv1.ParentFailure_cancel
+		task.OnParentFailure = rowlockv1.ParentFailure_cancel
 	}
 	return nil
 }
