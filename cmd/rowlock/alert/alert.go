@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
@@ -65,65 +66,120 @@ values of --format are:
   echo "$SLACK_URL" | rowlock alert put anything --dead-letters 10 --format slack --url-file -`,
 		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
-	req := &rowlockv1.PutAlertRequest{}
-	var rate, file string
-	var age cli.Days
-	var dead uint64
-	cmd.Flags().StringSliceVar(&req.Queues, "queues", nil, "queue names or patterns to monitor, such as 'billing.*' (default: all)")
-	cmd.Flags().StringVar(&rate, "failure-rate", "",
-		"fire when a queue's failure rate over 10 minutes exceeds this, such as 5%; requires at least 10 attempts")
-	cmd.Flags().Var(&age, "age", "fire when a pending or undeliverable task is older than this, such as 15m")
-	cmd.Flags().Uint64Var(&dead, "dead-letters", 0, "fire when a queue has more than this many dead letters; 0 fires on the first")
-	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil,
-		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
-	cmd.Flags().BoolVar(&req.QueueWarnings, "queue-warnings", false,
-		"fire when all attempts of a queue fail or a kind's breaker is open for 15 minutes, or handlers hang for 30")
-	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a task's error and last lines of output to the webhook")
-	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json, slack, alertmanager or pagerduty")
-	cmd.Flags().StringVar(&file, "url-file", "", "file containing the webhook URL, or - for stdin")
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		req.Name = args[0]
-		if rate != "" {
-			share, err := parsePercent(rate)
-			if err != nil {
-				return cli.Usagef("--failure-rate %q: want a percentage such as 5%%, from 0%% to less than 100%%", rate)
-			}
-			req.FailureRate = &share
-		}
-		if cmd.Flags().Changed("age") {
-			seconds := time.Duration(age).Seconds()
-			req.AgeSeconds = &seconds
-		}
-		if cmd.Flags().Changed("dead-letters") {
-			req.DeadLetters = &dead
-		}
-		if req.FailureRate == nil && req.AgeSeconds == nil && req.DeadLetters == nil && len(req.Schedules) == 0 && !req.QueueWarnings {
-			return cli.Usagef("--queue-warnings, --schedules, --failure-rate, --age or --dead-letters is required")
-		}
-		if req.Url, err = readURL(p, file); err != nil {
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
+	var put putFlags
+	put.add(cmd.Flags())
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		req, err := put.request(p, cmd.Flags(), args[0])
+		if err != nil {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.AlertAPI.PutAlert(ctx, req)
-			// A server before 0.9.0 ignores the field, and so may find no condition.
-			if err != nil && req.GetQueueWarnings() && strings.Contains(err.Error(), "a condition is required") {
-				return cli.Exitf(cli.ExitRefused, "the leader does not support --queue-warnings: upgrade all members to 0.9.0 or later")
-			}
-			if err != nil {
-				return err
-			}
-			if len(resp.GetAlert().GetSchedules()) < len(req.GetSchedules()) {
-				return cli.Exitf(cli.ExitRefused, "the alert was stored without --schedules, which this server does not support: upgrade it")
-			}
-			if req.GetQueueWarnings() && !resp.GetAlert().GetQueueWarnings() {
-				return cli.Exitf(cli.ExitRefused, "the alert was stored without --queue-warnings, which this server does not support: upgrade it")
-			}
-			a := render.NewAlert(resp.GetAlert())
-			return out.Print(a, a.Table)
+			return putAlert(ctx, c, out, req)
 		})
 	}
 	return cmd
+}
+
+// putFlags are the flags of 'alert put'.
+type putFlags struct {
+	req         rowlockv1.PutAlertRequest // receives the flags that need no conversion
+	failureRate string
+	age         cli.Days
+	deadLetters uint64
+	urlFile     string
+}
+
+func (f *putFlags) add(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&f.req.Queues, "queues", nil,
+		"queue names or patterns to monitor, such as 'billing.*' (default: all)")
+
+	// The conditions.
+	flags.StringVar(&f.failureRate, "failure-rate", "",
+		"fire when a queue's failure rate over 10 minutes exceeds this, such as 5%; requires at least 10 attempts")
+	flags.Var(&f.age, "age",
+		"fire when a pending or undeliverable task is older than this, such as 15m")
+	flags.Uint64Var(&f.deadLetters, "dead-letters", 0,
+		"fire when a queue has more than this many dead letters; 0 fires on the first")
+	flags.StringSliceVar(&f.req.Schedules, "schedules", nil,
+		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
+	flags.BoolVar(&f.req.QueueWarnings, "queue-warnings", false,
+		"fire when all attempts of a queue fail or a kind's breaker is open for 15 minutes, or handlers hang for 30")
+
+	// The notifications.
+	flags.BoolVar(&f.req.OmitOutput, "omit-output", false,
+		"do not send a task's error and last lines of output to the webhook")
+	flags.StringVar(&f.req.Format, "format", "json",
+		"notification format: json, slack, alertmanager or pagerduty")
+	flags.StringVar(&f.urlFile, "url-file", "", "file containing the webhook URL, or - for stdin")
+}
+
+// request validates the flags, and builds the request that stores the named alert.
+func (f *putFlags) request(
+	p *cli.Program, flags *pflag.FlagSet, name string,
+) (*rowlockv1.PutAlertRequest, error) {
+	req := &f.req
+	req.Name = name
+
+	if f.failureRate != "" {
+		share, err := parsePercent(f.failureRate)
+		if err != nil {
+			return nil, cli.Usagef(
+				"--failure-rate %q: want a percentage such as 5%%, from 0%% to less than 100%%",
+				f.failureRate)
+		}
+		req.FailureRate = &share
+	}
+	if flags.Changed("age") {
+		req.AgeSeconds = new(time.Duration(f.age).Seconds())
+	}
+	if flags.Changed("dead-letters") {
+		req.DeadLetters = &f.deadLetters
+	}
+
+	hasThreshold := req.FailureRate != nil || req.AgeSeconds != nil || req.DeadLetters != nil
+	if !hasThreshold && len(req.Schedules) == 0 && !req.QueueWarnings {
+		return nil, cli.Usagef(
+			"--queue-warnings, --schedules, --failure-rate, --age or --dead-letters is required")
+	}
+
+	url, err := readURL(p, f.urlFile)
+	if err != nil {
+		return nil, err
+	}
+	req.Url = url
+	return req, nil
+}
+
+// putAlert stores an alert and prints it. It fails if the server has ignored a condition.
+func putAlert(
+	ctx context.Context, c *cli.Connection, out *cli.Output, req *rowlockv1.PutAlertRequest,
+) error {
+	resp, err := c.AlertAPI.PutAlert(ctx, req)
+	if err != nil {
+		// A server before 0.9.0 ignores queue_warnings, and so may find no condition.
+		if req.GetQueueWarnings() && strings.Contains(err.Error(), "a condition is required") {
+			return cli.Exitf(cli.ExitRefused,
+				"the leader does not support --queue-warnings: upgrade all members to 0.9.0 or later")
+		}
+		return err
+	}
+
+	stored := resp.GetAlert()
+	if len(stored.GetSchedules()) < len(req.GetSchedules()) {
+		return cli.Exitf(cli.ExitRefused,
+			"the alert was stored without --schedules, which this server does not support: upgrade it")
+	}
+	if req.GetQueueWarnings() && !stored.GetQueueWarnings() {
+		return cli.Exitf(cli.ExitRefused,
+			"the alert was stored without --queue-warnings, which this server does not support: upgrade it")
+	}
+
+	alert := render.NewAlert(stored)
+	return out.Print(alert, alert.Table)
 }
 
 // parsePercent converts a percentage such as "5%" to a fraction in [0, 1).
@@ -156,6 +212,7 @@ func readURL(p *cli.Program, file string) (string, error) {
 	if err != nil {
 		return "", cli.Usagef("--url-file: %s", err)
 	}
+
 	url := strings.TrimSpace(string(text))
 	if url == "" {
 		return "", cli.Usagef("--url-file %s is empty: it must contain the webhook URL", file)
@@ -170,16 +227,20 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock alert list\n  rowlock alert list -o json | jq '.[] | select(.causes != [])'",
 		Args:    cli.Args(0, 0),
 	}
+
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	page := cli.NewListing(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return cli.List(p, page, out, render.Alerts(p.Now()), "No alerts: create one with "+
-				"'rowlock alert put'.", func(limit uint32, cursor string) ([]render.Alert, cli.PageAnswer, error) {
-				resp, err := c.AlertAPI.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+			fetch := func(limit uint32, cursor string) ([]render.Alert, cli.PageAnswer, error) {
+				req := &rowlockv1.ListAlertsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale}
+				resp, err := c.AlertAPI.ListAlerts(ctx, req)
 				return render.NewAlerts(resp.GetAlerts()), resp, err
-			})
+			}
+			const none = "No alerts: create one with 'rowlock alert put'."
+			return cli.List(p, page, out, render.Alerts(p.Now()), none, fetch)
 		})
 	}
 	return cmd
@@ -192,13 +253,18 @@ func deleteCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock alert delete billing --yes",
 		Args:    cli.Args(1, 1),
 	}
-	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	confirm := p.YesFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := confirm.Ask(false, "delete alert %s", args[0]); err != nil {
+			if err := confirm.Ask(false /* destroys */, "delete alert %s", args[0]); err != nil {
 				return err
 			}
-			if _, err := c.AlertAPI.DeleteAlert(ctx, &rowlockv1.DeleteAlertRequest{Name: args[0]}); err != nil {
+
+			req := &rowlockv1.DeleteAlertRequest{Name: args[0]}
+			if _, err := c.AlertAPI.DeleteAlert(ctx, req); err != nil {
 				return err
 			}
 			fmt.Fprintf(p.Stderr, "Deleted: alert %s.\n", args[0])
@@ -215,13 +281,17 @@ func testCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock alert test billing",
 		Args:    cli.Args(1, 1),
 	}
+
 	connect := p.ClientFlags(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if _, err := c.AlertAPI.TestAlert(ctx, &rowlockv1.TestAlertRequest{Name: args[0]}); err != nil {
+			req := &rowlockv1.TestAlertRequest{Name: args[0]}
+			if _, err := c.AlertAPI.TestAlert(ctx, req); err != nil {
 				return err
 			}
-			fmt.Fprintf(p.Stderr, "Delivered: the webhook of alert %s accepted a test notification.\n", args[0])
+			fmt.Fprintf(p.Stderr,
+				"Delivered: the webhook of alert %s accepted a test notification.\n", args[0])
 			return nil
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	library "github.com/rowlock/rowlock/client/outbox"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -50,71 +51,114 @@ whether the task exists.`,
   rowlock outbox --dsn postgres://app@db/shop --once`,
 		Args: cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	o := outbox.Relay{TimeoutName: "--db-timeout", TableSetting: "--table SCHEMA.TABLE, or with schema= in --dsn"}
-	var dsn, table, metricsAddr string
-	var once bool
-	flags := cmd.Flags()
-	flags.StringVar(&dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
-	flags.StringVar(&table, "table", string(library.Default), "outbox table name")
-	flags.DurationVar(&o.PollInterval, "poll", time.Second, "polling interval")
-	flags.DurationVar(&o.Timeout, "db-timeout", 30*time.Second, "timeout of a database statement, and of the row locks of a stalled relay")
-	flags.StringVar(&metricsAddr, "metrics-addr", "", "listen address for /metrics, such as 127.0.0.1:7304 (default: disabled)")
-	flags.BoolVar(&once, "once", false, "exit when the table is empty")
+	var flags relayFlags
+	flags.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if o.PollInterval <= 0 {
-			return cli.Usagef("--poll %s: want more than 0", o.PollInterval)
-		}
-		if o.Timeout < time.Second || o.Timeout > 24*time.Hour {
-			return cli.Usagef("--db-timeout %s: want 1s to 24h", o.Timeout)
-		}
-		if !isPostgres(dsn) {
-			return cli.Usagef("--dsn: this command supports only PostgreSQL: want a postgres:// URL or a key=value string; " +
-				"for SQLite, run the Go package client/outbox/relay in your program")
-		}
-		config, schema, err := cli.PostgresConfig(dsn, "rowlock outbox")
+		relay, err := flags.relay(p)
 		if err != nil {
 			return err
 		}
-		if schema != "" && !strings.Contains(table, ".") {
-			if strings.Contains(schema, ".") {
-				return cli.Usagef("--dsn: schema %q: want a name without a dot", schema)
-			}
-			table = schema + "." + table
-		}
-		o.Log = slog.New(slog.NewTextHandler(p.Stderr, nil))
-		o.DB, o.Table = &database{config: config}, library.Table(table)
-		o.Monitor = outbox.NewMonitor(o.Table)
-		stopMetrics, err := serveMetrics(cmd.Context(), metricsAddr, &o)
+		stopMetrics, err := serveMetrics(cmd.Context(), flags.metricsAddr, relay)
 		if err != nil {
 			return err
 		}
 		defer func() { err = cmp.Or(err, stopMetrics()) }()
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			o.Tasks = c.TaskAPI
-			if !once {
-				o.Run(ctx)
-				return nil
+			relay.Tasks = c.TaskAPI
+			if flags.once {
+				return relayOnce(ctx, relay, out)
 			}
-			total, err := o.Once(ctx)
-			if err != nil {
-				return withExitCode(err)
-			}
-			return out.Print(total, func(t *render.Table) {
-				t.Pair("enqueued", fmt.Sprint(total.Enqueued))
-				t.Pair("refused", fmt.Sprint(total.Refused))
-			})
+			relay.Run(ctx)
+			return nil
 		})
 	}
 	return cmd
+}
+
+// relayFlags are the flags of 'rowlock outbox'.
+type relayFlags struct {
+	dsn         string
+	table       string
+	poll        time.Duration
+	timeout     time.Duration
+	metricsAddr string
+	once        bool
+}
+
+func (f *relayFlags) add(flags *pflag.FlagSet) {
+	flags.StringVar(&f.dsn, "dsn", "",
+		"PostgreSQL URL or key=value string (default: PG* environment variables)")
+	flags.StringVar(&f.table, "table", string(library.Default), "outbox table name")
+	flags.DurationVar(&f.poll, "poll", time.Second, "polling interval")
+	flags.DurationVar(&f.timeout, "db-timeout", 30*time.Second,
+		"timeout of a database statement, and of the row locks of a stalled relay")
+	flags.StringVar(&f.metricsAddr, "metrics-addr", "",
+		"listen address for /metrics, such as 127.0.0.1:7304 (default: disabled)")
+	flags.BoolVar(&f.once, "once", false, "exit when the table is empty")
+}
+
+// relay validates the flags, and returns the relay that they describe. The caller sets its Tasks.
+func (f *relayFlags) relay(p *cli.Program) (*outbox.Relay, error) {
+	if f.poll <= 0 {
+		return nil, cli.Usagef("--poll %s: want more than 0", f.poll)
+	}
+	if f.timeout < time.Second || f.timeout > 24*time.Hour {
+		return nil, cli.Usagef("--db-timeout %s: want 1s to 24h", f.timeout)
+	}
+	if !isPostgres(f.dsn) {
+		return nil, cli.Usagef(
+			"--dsn: this command supports only PostgreSQL: want a postgres:// URL or a key=value string; " +
+				"for SQLite, run the Go package client/outbox/relay in your program")
+	}
+
+	config, schema, err := cli.PostgresConfig(f.dsn, "rowlock outbox")
+	if err != nil {
+		return nil, err
+	}
+	table := f.table
+	if schema != "" && !strings.Contains(table, ".") {
+		if strings.Contains(schema, ".") {
+			return nil, cli.Usagef("--dsn: schema %q: want a name without a dot", schema)
+		}
+		table = schema + "." + table
+	}
+
+	return &outbox.Relay{
+		DB:           &database{config: config},
+		Table:        library.Table(table),
+		TableSetting: "--table SCHEMA.TABLE, or with schema= in --dsn",
+		PollInterval: f.poll,
+		Timeout:      f.timeout,
+		TimeoutName:  "--db-timeout",
+		Log:          slog.New(slog.NewTextHandler(p.Stderr, nil)),
+		Monitor:      outbox.NewMonitor(library.Table(table)),
+	}, nil
+}
+
+// relayOnce runs the relay for --once, and prints the totals.
+func relayOnce(ctx context.Context, relay *outbox.Relay, out *cli.Output) error {
+	total, err := relay.Once(ctx)
+	if err != nil {
+		return withExitCode(err)
+	}
+	return out.Print(total, func(t *render.Table) {
+		t.Pair("enqueued", fmt.Sprint(total.Enqueued))
+		t.Pair("refused", fmt.Sprint(total.Refused))
+	})
 }
 
 // isPostgres reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
 func isPostgres(dsn string) bool {
 	start, _, _ := strings.Cut(strings.TrimSpace(dsn), ":")
 	scheme, _, _ := strings.Cut(start, "+") // SQLAlchemy appends its driver
-	return start == "" || scheme == "postgres" || scheme == "postgresql" || strings.Contains(start, "=")
+	isURL := scheme == "postgres" || scheme == "postgresql"
+	return start == "" || isURL || strings.Contains(start, "=")
 }
 
 func withExitCode(err error) error {

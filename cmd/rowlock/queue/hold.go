@@ -50,19 +50,26 @@ func (f *targetFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.wholeQueue, "whole-queue", false, "all tasks of the queue")
 }
 
+// target returns the target that the flags select. Exactly one of them must be set.
 func (f *targetFlags) target(flags *pflag.FlagSet) (*rowlockv1.HoldTarget, error) {
-	if err := cli.AtMostOne(flags, "fair-key", "no-fair-key", "kind", "no-kind", "whole-queue"); err != nil {
+	err := cli.AtMostOne(flags, "fair-key", "no-fair-key", "kind", "no-kind", "whole-queue")
+	if err != nil {
 		return nil, err
 	}
+
+	var target rowlockv1.HoldTarget
 	switch {
 	case f.key != "" || f.noKey:
-		return &rowlockv1.HoldTarget{Target: &rowlockv1.HoldTarget_FairKey{FairKey: string(f.key)}}, nil
+		target.Target = &rowlockv1.HoldTarget_FairKey{FairKey: string(f.key)}
 	case f.kind != "" || f.noKind:
-		return &rowlockv1.HoldTarget{Target: &rowlockv1.HoldTarget_Kind{Kind: string(f.kind)}}, nil
+		target.Target = &rowlockv1.HoldTarget_Kind{Kind: string(f.kind)}
 	case f.wholeQueue:
-		return &rowlockv1.HoldTarget{Target: &rowlockv1.HoldTarget_WholeQueue{WholeQueue: true}}, nil
+		target.Target = &rowlockv1.HoldTarget_WholeQueue{WholeQueue: true}
+	default:
+		return nil, cli.Usagef(
+			"select the tasks with --fair-key, --no-fair-key, --kind, --no-kind or --whole-queue")
 	}
-	return nil, cli.Usagef("select the tasks with --fair-key, --no-fair-key, --kind, --no-kind or --whole-queue")
+	return &target, nil
 }
 
 func holdCommand(p *cli.Program) *cobra.Command {
@@ -74,54 +81,83 @@ func holdCommand(p *cli.Program) *cobra.Command {
 Held tasks are still accepted, keep their order, and use no attempt and no worker. Their time to live keeps
 running. Running tasks continue. The hold ends after --for, or with 'rowlock queue lift'. It never shortens
 an earlier hold on the same tasks.`,
-		Example: "  rowlock queue hold sync --fair-key acme --for 20m --reason 'their API is down'\n  rowlock queue hold sync --kind export",
-		Args:    cli.Args(1, 1),
+		Example: "  rowlock queue hold sync --fair-key acme --for 20m --reason 'their API is down'\n" +
+			"  rowlock queue hold sync --kind export",
+		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var selected targetFlags
 	selected.add(cmd.Flags())
 	length := cmd.Flags().Duration("for", 0, "how long the hold lasts (default: until it is lifted)")
-	reason := cmd.Flags().Lookup("reason")
+	reason := cmd.Flags().Lookup("reason") // registered by ClientFlags
 	reason.Usage = "reason to show with the hold and to record in the audit log, up to 256 bytes"
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target, err := selected.target(cmd.Flags())
 		if err != nil {
 			return err
 		}
-		request := &rowlockv1.HoldTasksRequest{Name: args[0], Target: target, Reason: reason.Value.String(), RequestId: cli.NewRequestID()}
+		request := &rowlockv1.HoldTasksRequest{
+			Name:      args[0],
+			Target:    target,
+			Reason:    reason.Value.String(),
+			RequestId: cli.NewRequestID(),
+		}
 		if cmd.Flags().Changed("for") {
 			if *length <= 0 {
-				return cli.Usagef("--for %s: want more than 0s, or omit it to hold the tasks until the hold is lifted", *length)
+				return cli.Usagef(
+					"--for %s: want more than 0s, or omit it to hold the tasks until the hold is lifted",
+					*length)
 			}
 			request.ForSeconds = new(length.Seconds())
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
-				return err
-			}
-			created := isNew(ctx, c, out, args[0])
-			resp, err := c.QueueAPI.HoldTasks(ctx, request)
-			if err != nil {
-				return err
-			}
-			warnCreated(p, created, args[0])
-			warnUnusedKey(ctx, p, c, args[0], string(selected.key))
-			hold := render.Hold{Target: render.NewHoldTarget(target), Until: new(p.Now().UTC())} // it may have ended already
-			if resp.GetHold() != nil {
-				hold = render.NewHold(resp.GetHold())
-			}
-			if *length > 0 && outlasts(hold, *length) {
-				fmt.Fprintln(p.Stderr, "An earlier hold ends later, and stays in force. To shorten it, lift it first.")
-			}
-			return out.Print(hold, func(t *render.Table) { hold.Table(t, p.Now()) })
+			return placeHold(ctx, p, c, out, request, *length)
 		})
 	}
 	return cmd
 }
 
-// outlasts reports whether a hold was set for longer than d.
-func outlasts(h render.Hold, d time.Duration) bool {
-	return h.Until == nil || h.SetAt != nil && h.Until.Sub(*h.SetAt)-d > time.Millisecond
+// placeHold sends the request, and prints the hold that is then in force. length is the value of
+// --for, or 0.
+func placeHold(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	req *rowlockv1.HoldTasksRequest, length time.Duration,
+) error {
+	if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
+		return err
+	}
+
+	queue := req.GetName()
+	created := isNew(ctx, c, out, queue)
+	resp, err := c.QueueAPI.HoldTasks(ctx, req)
+	if err != nil {
+		return err
+	}
+	warnCreated(p, created, queue)
+	warnUnusedKey(ctx, p, c, queue, req.GetTarget().GetFairKey())
+
+	// The response has no hold if it has ended already.
+	hold := render.Hold{Target: render.NewHoldTarget(req.GetTarget()), Until: new(p.Now().UTC())}
+	if resp.GetHold() != nil {
+		hold = render.NewHold(resp.GetHold())
+	}
+	if length > 0 && outlasts(hold, length) {
+		fmt.Fprintln(p.Stderr,
+			"An earlier hold ends later, and stays in force. To shorten it, lift it first.")
+	}
+	return out.Print(hold, func(t *render.Table) { hold.Table(t, p.Now()) })
+}
+
+// outlasts reports whether a hold was set for longer than length.
+func outlasts(hold render.Hold, length time.Duration) bool {
+	if hold.Until == nil {
+		return true
+	}
+	return hold.SetAt != nil && hold.Until.Sub(*hold.SetAt)-length > time.Millisecond
 }
 
 // warnUnusedKey warns about a key that may be mistyped, because the intended customer's tasks then
@@ -130,9 +166,11 @@ func warnUnusedKey(ctx context.Context, p *cli.Program, c *cli.Connection, queue
 	if key == "" {
 		return
 	}
-	k, err := readKey(ctx, c, queue, key)
-	if err == nil && k.Pending+k.Running == 0 {
-		fmt.Fprintf(p.Stderr, "No pending or running task has the fair key %q. If it is a typo, 'rowlock queue keys %s' lists the keys.\n", key, queue)
+	state, err := readKey(ctx, c, queue, key)
+	if err == nil && state.Pending+state.Running == 0 {
+		fmt.Fprintf(p.Stderr,
+			"No pending or running task has the fair key %q. If it is a typo, 'rowlock queue keys %s' lists the keys.\n",
+			key, queue)
 	}
 }
 
@@ -147,43 +185,72 @@ does a pause. It is not an error if there is no such hold.
 
 If the kind or fair key has an open circuit breaker, that closes too. It opens again if tasks keep failing; to
 prevent that, use 'rowlock queue set QUEUE --breaker off'.`,
-		Example: "  rowlock queue lift sync --fair-key acme\n  rowlock queue lift mail --kind send",
-		Args:    cli.Args(1, 1),
+		Example: "  rowlock queue lift sync --fair-key acme\n" +
+			"  rowlock queue lift mail --kind send",
+		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var selected targetFlags
 	selected.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target, err := selected.target(cmd.Flags())
 		if err != nil {
 			return err
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
-				return err
-			}
-			hadBreaker := out.People() && hasOpenBreaker(ctx, c, args[0], target)
-			resp, err := c.QueueAPI.LiftHold(ctx, &rowlockv1.LiftHoldRequest{Name: args[0], Target: target, RequestId: cli.NewRequestID()})
-			if err != nil {
-				return err
-			}
-			text := fmt.Sprintf("The hold on %s was lifted.", render.NewHoldTarget(target))
-			if hadBreaker {
-				text = fmt.Sprintf("The circuit breaker of %s was closed, and any hold was lifted.", render.NewHoldTarget(target))
-			} else if !resp.GetLifted() {
-				text = fmt.Sprintf("There is no hold on %s, and no open circuit breaker. 'rowlock queue get %s' shows both.", render.NewHoldTarget(target), args[0])
-			}
-			return out.Print(map[string]bool{"lifted": resp.GetLifted()}, func(t *render.Table) { t.Line(text) })
+			return liftHold(ctx, c, out, args[0], target)
 		})
 	}
 	return cmd
 }
 
+// liftHold ends the hold on a target, closes its circuit breaker, and prints the result.
+func liftHold(
+	ctx context.Context, c *cli.Connection, out *cli.Output,
+	queue string, target *rowlockv1.HoldTarget,
+) error {
+	if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
+		return err
+	}
+
+	// The response does not tell a closed breaker from a lifted hold, so look before the request.
+	hadBreaker := out.People() && hasOpenBreaker(ctx, c, queue, target)
+	req := &rowlockv1.LiftHoldRequest{Name: queue, Target: target, RequestId: cli.NewRequestID()}
+	resp, err := c.QueueAPI.LiftHold(ctx, req)
+	if err != nil {
+		return err
+	}
+
+	var text string
+	tasks := render.NewHoldTarget(target)
+	switch {
+	case hadBreaker:
+		text = fmt.Sprintf("The circuit breaker of %s was closed, and any hold was lifted.", tasks)
+	case resp.GetLifted():
+		text = fmt.Sprintf("The hold on %s was lifted.", tasks)
+	default:
+		text = fmt.Sprintf(
+			"There is no hold on %s, and no open circuit breaker. 'rowlock queue get %s' shows both.",
+			tasks, queue)
+	}
+	result := map[string]bool{"lifted": resp.GetLifted()}
+	return out.Print(result, func(t *render.Table) { t.Line(text) })
+}
+
 // hasOpenBreaker reports whether a target is known to have an open circuit breaker.
-func hasOpenBreaker(ctx context.Context, c *cli.Connection, queue string, target *rowlockv1.HoldTarget) bool {
+func hasOpenBreaker(
+	ctx context.Context, c *cli.Connection, queue string, target *rowlockv1.HoldTarget,
+) bool {
 	request := &rowlockv1.ListKeysRequest{Name: queue, FairKey: new(target.GetFairKey())}
 	resp, err := c.QueueAPI.ListKeys(ctx, request)
-	return err == nil && slices.ContainsFunc(breakersOf(resp), func(breaker *rowlockv1.Breaker) bool {
+	if err != nil {
+		return false
+	}
+	return slices.ContainsFunc(breakersOf(resp), func(breaker *rowlockv1.Breaker) bool {
 		return proto.Equal(breaker.GetTarget(), target)
 	})
 }
@@ -192,17 +259,24 @@ func hasOpenBreaker(ctx context.Context, c *cli.Connection, queue string, target
 const shownKeyHolds = 10
 
 // addHolds adds a queue's holds to its output form.
-func addHolds(ctx context.Context, c *cli.Connection, q *render.Queue, stale bool) error {
-	if q.Held == nil {
+func addHolds(ctx context.Context, c *cli.Connection, queue *render.Queue, stale bool) error {
+	if queue.Held == nil {
 		return nil
 	}
-	resp, err := c.QueueAPI.ListKeys(ctx, &rowlockv1.ListKeysRequest{Name: q.Name, Only: onlyHeld, Limit: shownKeyHolds, Stale: stale})
-	for _, h := range resp.GetHolds() {
-		q.Holds = append(q.Holds, render.NewHold(h))
+
+	resp, err := c.QueueAPI.ListKeys(ctx, &rowlockv1.ListKeysRequest{
+		Name:  queue.Name,
+		Only:  onlyHeld,
+		Limit: shownKeyHolds,
+		Stale: stale,
+	})
+
+	for _, hold := range resp.GetHolds() {
+		queue.Holds = append(queue.Holds, render.NewHold(hold))
 	}
-	for _, k := range resp.GetKeys() {
-		q.Holds = append(q.Holds, render.NewHold(k.GetHold()))
+	for _, key := range resp.GetKeys() {
+		queue.Holds = append(queue.Holds, render.NewHold(key.GetHold()))
 	}
-	q.MoreHolds = resp.GetNextCursor() != ""
+	queue.MoreHolds = resp.GetNextCursor() != ""
 	return err
 }

@@ -31,17 +31,26 @@ within 30 in every minute, add --rate-burst 1.
 
 With --breaker, once five tasks of a kind or fair key have failed in a row, its tasks wait, except for probes,
 until one succeeds. 'rowlock queue lift' closes an open breaker, and --breaker off closes all.`,
-		Example: "  rowlock queue set mail --max-attempts 5 --backoff-initial 2s --timeout 1m\n  rowlock queue set mail --retry-delays 1s,10s,1m --retention 168h\n  rowlock queue set mail --max-running 50 --rate 100/s --key-max-running 5 --fair-weight acme=3\n  rowlock queue set reports --fairness time --begun-first\n  rowlock queue set mail --breaker kind\n  rowlock queue set mail --max-tasks 100000 --max-bytes 1GiB --dead-letter-queue mail-dead",
-		Args:    cli.Args(1, 1),
+		Example: "  rowlock queue set mail --max-attempts 5 --backoff-initial 2s --timeout 1m\n" +
+			"  rowlock queue set mail --retry-delays 1s,10s,1m --retention 168h\n" +
+			"  rowlock queue set mail --max-running 50 --rate 100/s --key-max-running 5 --fair-weight acme=3\n" +
+			"  rowlock queue set reports --fairness time --begun-first\n" +
+			"  rowlock queue set mail --breaker kind\n" +
+			"  rowlock queue set mail --max-tasks 100000 --max-bytes 1GiB --dead-letter-queue mail-dead",
+		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	set := &setFlags{}
 	set.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		request, err := set.request(cmd.Flags(), args[0])
 		if err != nil {
 			return err
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if err := completeBackoff(ctx, c, cmd.Flags(), request); err != nil {
 				return err
@@ -51,10 +60,11 @@ until one succeeds. 'rowlock queue lift' closes an open breaker, and --breaker o
 			if err != nil {
 				return err
 			}
+
 			warnCreated(p, created, args[0])
 			noteBurst(p, request.GetSettings().GetRate(), "--rate-burst")
 			noteBurst(p, request.GetSettings().GetKeyRate(), "--key-rate-burst")
-			return printQueue(ctx, p, c, out, render.NewQueue(resp.GetQueue()), false)
+			return printQueue(ctx, p, c, out, render.NewQueue(resp.GetQueue()), false /* stale */)
 		})
 	}
 	return cmd
@@ -74,23 +84,51 @@ type setFlags struct {
 }
 
 func (s *setFlags) add(flags *pflag.FlagSet) {
-	flags.Uint32Var(&s.settings.MaxAttempts, "max-attempts", 0, "failed attempts before a task is dead-lettered")
-	flags.Uint32Var(&s.settings.MaxWorkerDeaths, "max-worker-deaths", 0, "worker crashes before a task is quarantined")
+	flags.Uint32Var(&s.settings.MaxAttempts, "max-attempts", 0,
+		"failed attempts before a task is dead-lettered")
+	flags.Uint32Var(&s.settings.MaxWorkerDeaths, "max-worker-deaths", 0,
+		"worker crashes before a task is quarantined")
 	flags.DurationVar(&s.timeout, "timeout", 0, "timeout for each attempt; 0 is no limit")
-	flags.DurationVar(&s.ttl, "ttl", 0, "dead-letter tasks that have not started within this time; 0 is no limit")
+	flags.DurationVar(&s.ttl, "ttl", 0,
+		"dead-letter tasks that have not started within this time; 0 is no limit")
+
 	flags.DurationVar(&s.retention, "retention", 0, "how long finished tasks are kept")
-	flags.Var((*cli.ByteSize)(&s.settings.RetentionBytes), "retention-bytes", "maximum size of finished tasks to keep, such as 512MiB")
-	flags.Uint64Var(&s.settings.RetentionTasks, "retention-tasks", 0, "maximum number of finished tasks to keep; 0 is no limit")
+	flags.Var((*cli.ByteSize)(&s.settings.RetentionBytes), "retention-bytes",
+		"maximum size of finished tasks to keep, such as 512MiB")
+	flags.Uint64Var(&s.settings.RetentionTasks, "retention-tasks", 0,
+		"maximum number of finished tasks to keep; 0 is no limit")
+
 	flags.Uint64Var(&s.settings.MaxTasks, "max-tasks", 0,
 		"reject new tasks above this many live tasks, excluding dead letters; 0 is no limit")
-	flags.Var(&s.maxBytes, "max-bytes", "reject new tasks above this total size of payloads, such as 512MiB; 0 is no limit")
-	flags.StringVar(&s.settings.DeadLetterQueue, "dead-letter-queue", "", "queue that receives this queue's dead letters, or none")
+	flags.Var(&s.maxBytes, "max-bytes",
+		"reject new tasks above this total size of payloads, such as 512MiB; 0 is no limit")
+
+	flags.StringVar(&s.settings.DeadLetterQueue, "dead-letter-queue", "",
+		"queue that receives this queue's dead letters, or none")
 	flags.DurationVar(&s.deadLetterRetention, "dead-letter-retention", 0,
 		"how long the dead letters in this queue are kept, except those of workflows and batches; 0 is no limit")
 	flags.BoolVar(&s.settings.KeepStepValues, "keep-step-values", false,
 		"keep up to 1 MiB of step values with each task that finishes from now on; --keep-step-values=false turns it off")
+
 	s.backoff.Add(flags)
 	s.limits.add(flags)
+}
+
+// settingFields pairs the flags that each change one setting with the names of the settings in the
+// API.
+var settingFields = []struct{ flag, field string }{
+	{"max-attempts", "max_attempts"},
+	{"max-worker-deaths", "max_worker_deaths"},
+	{"timeout", "timeout_seconds"},
+	{"ttl", "ttl_seconds"},
+	{"retention", "retention_seconds"},
+	{"retention-bytes", "retention_bytes"},
+	{"retention-tasks", "retention_tasks"},
+	{"max-tasks", "max_tasks"},
+	{"max-bytes", "max_bytes"},
+	{"dead-letter-queue", "dead_letter_queue"},
+	{"dead-letter-retention", "dead_letter_retention_seconds"},
+	{"keep-step-values", "keep_step_values"},
 }
 
 // request builds a request that changes only the settings whose flags were set.
@@ -99,43 +137,21 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 	if _, none := input.Name(s.settings.GetDeadLetterQueue(), []string{noLimit}); none {
 		s.settings.DeadLetterQueue = ""
 	}
-	request := &rowlockv1.SetQueueRequest{Name: name, Settings: &s.settings, RequestId: cli.NewRequestID()}
-	for _, d := range []struct {
-		flag  string
-		value time.Duration
-		field *float64
-	}{
-		{"timeout", s.timeout, &s.settings.TimeoutSeconds},
-		{"ttl", s.ttl, &s.settings.TtlSeconds},
-		{"retention", s.retention, &s.settings.RetentionSeconds},
-		{"dead-letter-retention", s.deadLetterRetention, &s.settings.DeadLetterRetentionSeconds},
-	} {
-		if d.value < 0 {
-			return nil, cli.Usagef("--%s %s: want 0s or more", d.flag, d.value)
-		}
-		if d.value > 0 && d.value < time.Millisecond {
-			return nil, cli.Usagef("--%s %s: want at least 1ms, or 0s for the built-in default", d.flag, d.value)
-		}
-		*d.field = d.value.Seconds()
+	request := &rowlockv1.SetQueueRequest{
+		Name:      name,
+		Settings:  &s.settings,
+		RequestId: cli.NewRequestID(),
 	}
-	for _, f := range []struct{ flag, field string }{
-		{"max-attempts", "max_attempts"},
-		{"max-worker-deaths", "max_worker_deaths"},
-		{"timeout", "timeout_seconds"},
-		{"ttl", "ttl_seconds"},
-		{"retention", "retention_seconds"},
-		{"retention-bytes", "retention_bytes"},
-		{"retention-tasks", "retention_tasks"},
-		{"max-tasks", "max_tasks"},
-		{"max-bytes", "max_bytes"},
-		{"dead-letter-queue", "dead_letter_queue"},
-		{"dead-letter-retention", "dead_letter_retention_seconds"},
-		{"keep-step-values", "keep_step_values"},
-	} {
-		if flags.Changed(f.flag) {
-			request.Fields = append(request.Fields, f.field)
+	if err := s.setDurations(); err != nil {
+		return nil, err
+	}
+
+	for _, setting := range settingFields {
+		if flags.Changed(setting.flag) {
+			request.Fields = append(request.Fields, setting.field)
 		}
 	}
+
 	if s.backoff.Changed(flags) {
 		backoff, err := s.backoff.Value(flags)
 		if err != nil {
@@ -147,19 +163,48 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 	if err := s.limits.apply(flags, request); err != nil {
 		return nil, err
 	}
+
 	if len(request.Fields) == 0 {
 		return nil, cli.Usagef("nothing to change; 'rowlock queue set --help' lists the settings")
 	}
 	return request, nil
 }
 
+// setDurations validates the duration flags, and copies them to s.settings in seconds.
+func (s *setFlags) setDurations() error {
+	durations := []struct {
+		flag  string
+		value time.Duration
+		field *float64
+	}{
+		{"timeout", s.timeout, &s.settings.TimeoutSeconds},
+		{"ttl", s.ttl, &s.settings.TtlSeconds},
+		{"retention", s.retention, &s.settings.RetentionSeconds},
+		{"dead-letter-retention", s.deadLetterRetention, &s.settings.DeadLetterRetentionSeconds},
+	}
+	for _, d := range durations {
+		if d.value < 0 {
+			return cli.Usagef("--%s %s: want 0s or more", d.flag, d.value)
+		}
+		if d.value > 0 && d.value < time.Millisecond {
+			return cli.Usagef("--%s %s: want at least 1ms, or 0s for the built-in default",
+				d.flag, d.value)
+		}
+		*d.field = d.value.Seconds()
+	}
+	return nil
+}
+
 // completeBackoff copies the queue's current backoff values for the flags that were not set,
 // because the API replaces the backoff as a whole.
-func completeBackoff(ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest) error {
+func completeBackoff(
+	ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest,
+) error {
 	backoff := request.GetSettings().GetBackoff()
 	if backoff == nil || flags.Changed("retry-delays") {
 		return nil
 	}
+
 	resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: request.GetName()})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
@@ -167,6 +212,7 @@ func completeBackoff(ctx context.Context, c *cli.Connection, flags *pflag.FlagSe
 	if err != nil {
 		return err
 	}
+
 	old := resp.GetQueue().GetSettings().GetBackoff()
 	if !flags.Changed("backoff-initial") {
 		backoff.InitialSeconds = old.GetInitialSeconds()

@@ -17,6 +17,10 @@ import (
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 )
 
+// These commands do not connect to the servers. Each turns its arguments into a stepsocket.Request,
+// which call (call.go) sends to the worker that runs the script. The commands for timers and
+// signals are in wait.go, and 'step candidate' is in candidate.go.
+
 // Command returns the 'rowlock step' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -39,31 +43,53 @@ Exit codes:
   other  the exit code of the command of 'step exec'`,
 		Example: `  rowlock step exec ask -- ./ask-manager
   rowlock step wait approval --timeout 3d`,
-		// The commands have no settings, and the arguments of a step's command must not be trimmed.
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) (err error) {
-			cmd.Flags().Visit(func(flag *pflag.Flag) {
-				if flag.Value.String() == "" && flag.Name != "payload" {
-					err = cli.Usagef("--%s is empty: give it a value, or omit it", flag.Name)
-				}
-			})
-			return err
-		},
+		// This replaces the hook of the root command. The step commands have no settings, and the
+		// arguments of a step's command must not be trimmed.
+		PersistentPreRunE: rejectEmptyFlags,
 	}
-	cmd.PersistentFlags().Bool(shieldFlag, false, "do not let a graceful cancellation interrupt this command; for cleanup")
+
+	cmd.PersistentFlags().Bool(shieldFlag, false,
+		"do not let a graceful cancellation interrupt this command; for cleanup")
 	cmd.AddCommand(
-		execCommand(p), runCommand(p), checkpointCommand(p),
-		timeCommand(p, stepsocket.Sleep, "Suspend the task for a duration, counted from the first call"),
-		signalCommand(p, stepsocket.Wait, "Suspend the task until a signal arrives, and print its payload"),
-		signalCommand(p, stepsocket.Receive, "Suspend the task until a mailbox has a message, and print the oldest"),
+		execCommand(p),
+		runCommand(p),
+		checkpointCommand(p),
+		timeCommand(p, stepsocket.Sleep,
+			"Suspend the task for a duration, counted from the first call"),
+		signalCommand(p, stepsocket.Wait,
+			"Suspend the task until a signal arrives, and print its payload"),
+		signalCommand(p, stepsocket.Receive,
+			"Suspend the task until a mailbox has a message, and print the oldest"),
 		spawnCommand(p),
-		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
-		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
-		candidateCommand(p), allCommand(p), firstCommand(p), patchedCommand(p), nowCommand(p), lastAttemptCommand(p),
+		timeCommand(p, stepsocket.Timer,
+			"Start a timer for 'step first' or 'step all', without waiting"),
+		signalCommand(p, stepsocket.Signal,
+			"Expect a signal for 'step first' or 'step all', without waiting"),
+		candidateCommand(p),
+		allCommand(p),
+		firstCommand(p),
+		patchedCommand(p),
+		nowCommand(p),
+		lastAttemptCommand(p),
 	)
 	return cmd
 }
 
-const shieldFlag = "shield"
+// rejectEmptyFlags returns an error if a flag other than --payload was given an empty value.
+func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if flag.Value.String() == "" && flag.Name != "payload" {
+			err = cli.Usagef("--%s is empty: give it a value, or omit it", flag.Name)
+		}
+	})
+	return err
+}
+
+// The names of flags that are registered and read in different functions.
+const (
+	shieldFlag = "shield"
+	finalFlag  = "final"
+)
 
 func execCommand(p *cli.Program) *cobra.Command {
 	cmd := stepCommand(p, stepsocket.Exec, "the task's")
@@ -95,25 +121,36 @@ attempts get the same exit code. With --max-attempts, the script sees only the f
 	return cmd
 }
 
-const finalFlag = "final"
-
-// stepCommand returns a command that runs a program as a step.
+// stepCommand returns a command that runs a program as a step. defaultAttempts describes the
+// default of --max-attempts in the help.
 func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobra.Command {
 	cmd := &cobra.Command{Use: string(op) + " NAME -- COMMAND [ARG…]"}
-	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: "+defaultAttempts+")")
-	timeout := cmd.Flags().Duration("timeout", 0, "kill the command after this time, and fail with exit code 124 (default: no limit)")
-	keyName := cmd.Flags().String("key-name", "", "use the idempotency key of a step with this name, such as the step's name before a rename")
+	attempts := cmd.Flags().Uint32("max-attempts", 0,
+		"attempts before the step's failure is final (default: "+defaultAttempts+")")
+	timeout := cmd.Flags().Duration("timeout", 0,
+		"kill the command after this time, and fail with exit code 124 (default: no limit)")
+	keyName := cmd.Flags().String("key-name", "",
+		"use the idempotency key of a step with this name, such as the step's name before a rename")
 	var backoff cli.BackoffFlags
 	backoff.Add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 			return cli.Usagef("want 'rowlock step %s'", cmd.Use)
 		}
-		retries, err := retriesOf(cmd.Flags(), int(*attempts), op == stepsocket.Run, &backoff)
+		needsAttempts := op == stepsocket.Run
+		retries, err := retriesOf(cmd.Flags(), int(*attempts), needsAttempts, &backoff)
 		if err != nil {
 			return err
 		}
-		req := stepsocket.Request{Op: op, Name: args[0], KeyName: *keyName, Retries: retries, Duration: *timeout}
+
+		req := stepsocket.Request{
+			Op:       op,
+			Name:     args[0],
+			KeyName:  *keyName,
+			Retries:  retries,
+			Duration: *timeout,
+		}
 		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag) // 'step run' has none
 		if slices.ContainsFunc(req.Final, func(code int) bool { return code < 1 || code > 255 }) {
 			return cli.Usagef("--final takes exit codes from 1 to 255")
@@ -124,23 +161,34 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 }
 
 // retriesOf returns the retry policy that the flags give, or nil.
-func retriesOf(flags *pflag.FlagSet, attempts int, needsAttempts bool, backoff *cli.BackoffFlags) (*stepsocket.Retries, error) {
-	b, err := backoff.Value(flags)
-	switch limited := flags.Changed("max-attempts"); {
-	case err != nil, b == nil && !limited:
+func retriesOf(
+	flags *pflag.FlagSet, attempts int, needsAttempts bool, backoff *cli.BackoffFlags,
+) (*stepsocket.Retries, error) {
+	policy, err := backoff.Value(flags)
+	if err != nil {
 		return nil, err
-	case attempts < 1 && (limited || needsAttempts):
+	}
+	limited := flags.Changed("max-attempts")
+	if policy == nil && !limited {
+		return nil, nil
+	}
+	if attempts < 1 && (limited || needsAttempts) {
 		return nil, cli.Usagef("retries require --max-attempts of at least 1")
 	}
-	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
-	r := &stepsocket.Retries{
-		MaxAttempts: attempts, Initial: duration(b.GetInitialSeconds()), Maximum: duration(b.GetMaximumSeconds()),
-		Multiplier: b.GetMultiplier(),
+
+	duration := func(seconds float64) time.Duration {
+		return time.Duration(seconds * float64(time.Second))
 	}
-	for _, seconds := range b.GetDelaysSeconds() {
-		r.Delays = append(r.Delays, duration(seconds))
+	retries := &stepsocket.Retries{
+		MaxAttempts: attempts,
+		Initial:     duration(policy.GetInitialSeconds()),
+		Maximum:     duration(policy.GetMaximumSeconds()),
+		Multiplier:  policy.GetMultiplier(),
 	}
-	return r, nil
+	for _, seconds := range policy.GetDelaysSeconds() {
+		retries.Delays = append(retries.Delays, duration(seconds))
+	}
+	return retries, nil
 }
 
 func checkpointCommand(p *cli.Program) *cobra.Command {
@@ -151,17 +199,22 @@ func checkpointCommand(p *cli.Program) *cobra.Command {
   rowlock step checkpoint cursor --save "$after" --forget page-`,
 		Args: cli.Args(1, 1),
 	}
+
 	flags := cmd.Flags()
 	initial := flags.String("initial", "", "value to print if the checkpoint was never saved")
 	save := flags.String("save", "", "overwrite the checkpoint with this value")
-	forget := flags.String("forget", "", "with --save, also remove the journal entries whose names start with this prefix")
+	forget := flags.String("forget", "",
+		"with --save, also remove the journal entries whose names start with this prefix")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.AtMostOne(flags, "initial", "save"); err != nil {
 			return err
 		}
+
 		req := stepsocket.Request{Op: stepsocket.Checkpoint, Name: args[0], Value: []byte(*initial)}
 		if *save != "" {
-			req.Op, req.Value = stepsocket.Save, []byte(*save)
+			req.Op = stepsocket.Save
+			req.Value = []byte(*save)
 		}
 		if *forget != "" {
 			if *save == "" {
@@ -185,9 +238,12 @@ cancels them.`,
 		Example: `  rowlock step spawn "resize-$size" images --payload "{\"size\":$size}"`,
 		Args:    cli.Args(1, 2),
 	}
+
 	var task cli.TaskFlags
 	task.AddForChild(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// Validation requires a queue, so the default queue stands in for the parent's.
 		queue := client.DefaultQueue
 		if len(args) > 1 {
 			queue = args[1]
@@ -196,6 +252,7 @@ cancels them.`,
 		if err != nil {
 			return err
 		}
+
 		if len(args) == 1 {
 			child.Queue = "" // The worker fills in the parent's queue.
 		}
@@ -236,9 +293,15 @@ The winner is recorded as NAME, and the other candidates are cancelled. Print it
   winner=$(rowlock step first decision approved rejected expired)`,
 		Args: cli.Args(2, -1),
 	}
+
 	keep := cmd.Flags().Bool("keep", false, "do not cancel the other candidates")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return call(cmd, p, stepsocket.Request{Op: stepsocket.First, Name: args[0], Handles: args[1:], Keep: *keep})
+		return call(cmd, p, stepsocket.Request{
+			Op:      stepsocket.First,
+			Name:    args[0],
+			Handles: args[1:],
+			Keep:    *keep,
+		})
 	}
 	return cmd
 }
