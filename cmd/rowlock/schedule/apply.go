@@ -19,6 +19,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// Applying a file has two phases. First, compare sends every schedule to the servers as a dry run,
+// so that an invalid one stops the command before anything has changed. Then store puts the
+// schedules that differ, and deletes those that are pruned. The second phase is not atomic, but the
+// same command continues it after a failure.
+//
+// read.go parses the files, and changes.go finds the fields that differ.
+
 // applied is the outcome for one schedule.
 type applied struct {
 	Name        string   `json:"name"`
@@ -42,78 +49,107 @@ cluster lacks it. Repeat -f to apply several files as one.
 --prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
 unless you pass --allow-empty. If others also keep schedules in the cluster, add --prefix with a name prefix
 that only this file uses: --prune then deletes only schedules that have it.`,
-		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.yaml --prune --prefix shop- --yes",
+		Example: "  rowlock schedule apply -f schedules.json --dry-run\n" +
+			"  rowlock schedule apply -f schedules.yaml --prune --prefix shop- --yes",
 	}
-	a := newApplier(p, cmd)
+
+	applier := newApplier(p, cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if a.prune && len(args) == 1 && cmd.Flags().Changed("file") {
-			return cli.Usagef("unexpected argument %q: pass a name prefix with --prefix, and each file with -f", args[0])
+		if applier.prune && len(args) == 1 && cmd.Flags().Changed("file") {
+			return cli.Usagef(
+				"unexpected argument %q: pass a name prefix with --prefix, and each file with -f",
+				args[0])
 		}
 		return cli.Args(0, 0)(cmd, args)
 	}
+
 	paths := cmd.Flags().StringArrayP("file", "f", nil, "schedule file, or - for stdin; repeatable")
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "delete schedules that are not in the file")
-	cmd.Flags().StringVar(&a.prefix, "prefix", "", "with --prune, delete only schedules whose names have this prefix")
-	cmd.Flags().BoolVar(&a.allowEmpty, "allow-empty", false, "let --prune delete all schedules if the file is an empty array")
-	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "validate the file and show which schedules and fields would change")
+	cmd.Flags().BoolVar(&applier.prune, "prune", false, "delete schedules that are not in the file")
+	cmd.Flags().StringVar(&applier.prefix, "prefix", "",
+		"with --prune, delete only schedules whose names have this prefix")
+	cmd.Flags().BoolVar(&applier.allowEmpty, "allow-empty", false,
+		"let --prune delete all schedules if the file is an empty array")
+	cmd.Flags().BoolVar(&applier.dryRun, "dry-run", false,
+		"validate the file and show which schedules and fields would change")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*paths) == 0 || slices.Contains(*paths, "") {
 			return cli.Usagef("-f FILE is required; use - for stdin")
 		}
-		if cmd.Flags().Changed("prefix") && (a.prefix == "" || !a.prune) {
+		if cmd.Flags().Changed("prefix") && (applier.prefix == "" || !applier.prune) {
 			return cli.Usagef("--prefix requires --prune, and a name prefix such as shop-")
 		}
-		entries, empty, err := readFiles(p, *paths, a.prune)
+
+		entries, empty, err := readFiles(p, *paths, applier.prune)
 		if err != nil {
 			return cli.Usagef("%s; nothing was changed", err)
 		}
-		return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, empty) })
+		return applier.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			return applier.apply(ctx, c, entries, empty)
+		})
 	}
 	return cmd
 }
 
 // applier stores schedules for 'schedule apply' and 'schedule import --apply'.
 type applier struct {
-	p                         *cli.Program
-	connect                   *cli.ClientFlags
-	out                       *cli.Output
-	confirm                   *cli.Confirmation
+	p       *cli.Program
+	connect *cli.ClientFlags
+	out     *cli.Output
+	confirm *cli.Confirmation
+
 	prune, allowEmpty, dryRun bool
 	prefix                    string // of the names that may be pruned
+
 	// importing limits the changes to what a crontab describes: other settings are kept, and only its
 	// removed entries are pruned.
 	importing bool
 }
 
 func newApplier(p *cli.Program, cmd *cobra.Command) *applier {
-	a := &applier{p: p, connect: p.ClientFlags(cmd.Flags()), out: p.OutputFlag(cmd), confirm: p.YesFlag(cmd)}
+	a := &applier{
+		p:       p,
+		connect: p.ClientFlags(cmd.Flags()),
+		out:     p.OutputFlag(cmd),
+		confirm: p.YesFlag(cmd),
+	}
 	a.connect.PayloadKeys(cmd.Flags())
 	return a
 }
 
 // apply stores the entries. empty is the path of a file without schedules, if any.
-func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry, empty string) error {
+func (a *applier) apply(
+	ctx context.Context, c *cli.Connection, entries []entry, empty string,
+) error {
 	removed, err := a.reimport(ctx, c, entries)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
-	ctx = client.AsStored(ctx) // Compare encrypted payloads, so that a key rotation is a change.
+
+	// Compare encrypted payloads, so that a key rotation is a change.
+	ctx = client.AsStored(ctx)
 	results, err := compare(ctx, c, entries)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
+
 	gone, err := a.pruned(ctx, c, entries, removed)
 	if err != nil {
 		return err
 	}
+
 	if len(gone) > 0 && empty != "" && !a.allowEmpty {
-		return cli.Usagef("%s has no schedules, so --prune would delete %s: "+
-			"pass --allow-empty to do so; nothing was changed", empty, render.Count(len(gone), "schedule"))
+		return cli.Usagef(
+			"%s has no schedules, so --prune would delete %s: pass --allow-empty to do so; nothing was changed",
+			empty, render.Count(len(gone), "schedule"))
 	}
+
 	printWarnings(a.p, results)
 	if !a.dryRun {
 		if len(gone) > 0 {
-			if err := a.confirm.Ask(true, "delete %s missing from the file", render.Count(len(gone), "schedule")); err != nil {
+			count := render.Count(len(gone), "schedule")
+			err := a.confirm.Ask(true /* destroys */, "delete %s missing from the file", count)
+			if err != nil {
 				return err
 			}
 		}
@@ -121,6 +157,7 @@ func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry,
 			return err
 		}
 	}
+
 	if err := a.print(append(results, gone...)); err != nil {
 		return err
 	}
@@ -132,17 +169,22 @@ func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry,
 
 // pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries
 // instead.
-func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry, removed []string) (gone []applied, err error) {
+func (a *applier) pruned(
+	ctx context.Context, c *cli.Connection, entries []entry, removed []string,
+) (gone []applied, err error) {
 	if a.prune && !a.importing {
 		return missing(ctx, c, entries, a.prefix)
 	}
+
 	for _, name := range removed {
 		if a.prune {
 			gone = append(gone, applied{Name: name, Result: "deleted"})
 			continue
 		}
-		fmt.Fprintf(a.p.Stderr, "Warning: schedule %[1]s is kept, but its command is not in the crontab: "+
-			"if the line was removed or edited, run 'rowlock schedule delete %[1]s'.\n", name)
+		fmt.Fprintf(a.p.Stderr,
+			"Warning: schedule %[1]s is kept, but its command is not in the crontab: "+
+				"if the line was removed or edited, run 'rowlock schedule delete %[1]s'.\n",
+			name)
 	}
 	return gone, nil
 }
@@ -150,21 +192,25 @@ func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry
 // readFiles combines the schedules of several files. It also returns the path of a file that has
 // none, if any.
 func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty string, err error) {
-	sources := map[string]string{}
+	hasMorePages := func(e entry) bool { return e.morePages }
+	sources := map[string]string{} // the path of the file that has each name
 	for _, path := range paths {
 		entries, err := readFile(p, path)
-		if err == nil && prune && slices.ContainsFunc(entries, func(e entry) bool { return e.morePages }) {
-			err = errors.New("the list continues on another page, whose schedules --prune would delete: use 'rowlock schedule export'")
+		if err == nil && prune && slices.ContainsFunc(entries, hasMorePages) {
+			err = errors.New(
+				"the list continues on another page, whose schedules --prune would delete: use 'rowlock schedule export'")
 		}
 		if err != nil {
 			return nil, "", fmt.Errorf("%s: %w", path, err)
 		}
-		for _, e := range entries {
-			if other, seen := sources[e.GetName()]; seen {
-				return nil, "", fmt.Errorf("%s: the name %q is also in %s", path, e.GetName(), other)
+
+		for _, entry := range entries {
+			if other, seen := sources[entry.GetName()]; seen {
+				return nil, "", fmt.Errorf("%s: the name %q is also in %s", path, entry.GetName(), other)
 			}
-			sources[e.GetName()] = path
+			sources[entry.GetName()] = path
 		}
+
 		if len(entries) == 0 {
 			empty = path
 		}
@@ -174,9 +220,9 @@ func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty s
 }
 
 func printWarnings(p *cli.Program, results []applied) {
-	for _, r := range results {
-		for _, w := range r.Warnings {
-			fmt.Fprintf(p.Stderr, "Warning: schedule %s: %s.\n", r.Name, w)
+	for _, result := range results {
+		for _, warning := range result.Warnings {
+			fmt.Fprintf(p.Stderr, "Warning: schedule %s: %s.\n", result.Name, warning)
 		}
 	}
 }
@@ -184,11 +230,13 @@ func printWarnings(p *cli.Program, results []applied) {
 func (a *applier) print(results []applied) error {
 	return a.out.Print(results, func(table *render.Table) {
 		table.Head("name", "result", "description")
-		for _, r := range results {
-			if a.dryRun && len(r.Fields) > 0 {
-				table.Line(fmt.Sprintf("Schedule %s would change in %s.", r.Name, strings.Join(r.Fields, ", "))) // a cell would truncate it
+		for _, result := range results {
+			if a.dryRun && len(result.Fields) > 0 {
+				// The fields get their own line, because a cell would truncate them.
+				fields := strings.Join(result.Fields, ", ")
+				table.Line(fmt.Sprintf("Schedule %s would change in %s.", result.Name, fields))
 			}
-			table.Row(r.Name, r.Result, r.Description)
+			table.Row(result.Name, result.Result, result.Description)
 		}
 	})
 }
@@ -202,12 +250,14 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 		}
 		return nil
 	}
+
 	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) error {
 		if results[i].Result == "unchanged" || results[i].Result == "skipped" {
 			return nil
 		}
 		put := entries[i].PutScheduleRequest
-		put.DryRun, put.RequestId = false, cli.NewRequestID()
+		put.DryRun = false // compareOne has set it
+		put.RequestId = cli.NewRequestID()
 		response, err := c.ScheduleAPI.PutSchedule(ctx, put)
 		if response.GetSkipped() { // its last tick has passed since the comparison
 			results[i].Result = "skipped"
@@ -217,8 +267,10 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 	if err != nil {
 		return err
 	}
+
 	return forEachConcurrently(ctx, len(gone), func(ctx context.Context, i int) error {
-		_, err := c.ScheduleAPI.DeleteSchedule(ctx, &rowlockv1.DeleteScheduleRequest{Name: gone[i].Name, RequestId: cli.NewRequestID()})
+		req := &rowlockv1.DeleteScheduleRequest{Name: gone[i].Name, RequestId: cli.NewRequestID()}
+		_, err := c.ScheduleAPI.DeleteSchedule(ctx, req)
 		return failed(gone[i].Name, err)
 	})
 }
@@ -236,34 +288,43 @@ func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied
 	return results, err
 }
 
-func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error) {
-	result := applied{Name: e.GetName(), Result: "changed"}
-	response, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: e.GetName()})
+// compareOne validates one schedule, and reports what storing it would change. It modifies the
+// entry, so that store later sends what was compared.
+func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applied, error) {
+	result := applied{Name: entry.GetName(), Result: "changed"}
+	req := &rowlockv1.GetScheduleRequest{Name: entry.GetName()}
+	response, err := c.ScheduleAPI.GetSchedule(ctx, req)
 	if err != nil && status.Code(err) != codes.NotFound {
 		return result, err
 	}
+
 	stored := response.GetSchedule()
-	if e.abridged {
-		if result.Warnings, err = keepPayloads(e, stored); err != nil {
+	if entry.abridged {
+		if result.Warnings, err = keepPayloads(entry, stored); err != nil {
 			return result, err
 		}
 	}
-	keepSpacing(e, stored)
-	e.DryRun, e.SkipIfEnded = true, true
-	checked, err := c.ScheduleAPI.PutSchedule(ctx, e.PutScheduleRequest)
+	keepSpacing(entry, stored)
+
+	entry.DryRun = true
+	entry.SkipIfEnded = true
+	checked, err := c.ScheduleAPI.PutSchedule(ctx, entry.PutScheduleRequest)
 	if err != nil {
 		return result, err
 	}
+
 	want := checked.GetSchedule()
-	want.Paused = want.GetPaused() || stored.GetPaused()
-	result.Description, result.Warnings = want.GetDescription(), append(result.Warnings, checked.GetWarnings()...)
+	want.Paused = want.GetPaused() || stored.GetPaused() // a paused schedule stays paused
+	result.Description = want.GetDescription()
+	result.Warnings = append(result.Warnings, checked.GetWarnings()...)
 	switch {
 	case checked.GetSkipped():
 		result.Result = "skipped"
 	case stored == nil:
 		result.Result = "created"
 	default:
-		if result.Fields, err = changedFields(stored, want); len(result.Fields) == 0 {
+		result.Fields, err = changedFields(stored, want)
+		if len(result.Fields) == 0 {
 			result.Result = "unchanged"
 		}
 	}
@@ -272,17 +333,28 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 
 // keepPayloads copies the stored schedule's payloads to an entry that came from the API's list,
 // which omits payloads.
-func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
-	to, from := templates(e), templates(stored)
-	sameTask := func(a, b *rowlockv1.NewTask) bool { return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef() }
-	switch {
-	case stored == nil && !e.listed:
-		return []string{"it has no payload; if it comes from the API's list, which omits payloads, use 'rowlock schedule export'"}, nil
-	case stored == nil, stored.GetRedacted(), slices.ContainsFunc(from, hasPayload) && !slices.EqualFunc(to, from, sameTask):
-		return nil, cli.Usagef("the API's list omits payloads, and no stored schedule has them: use 'rowlock schedule export'")
-	case !slices.ContainsFunc(from, hasPayload):
+func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
+	to, from := templates(entry), templates(stored)
+	if stored == nil && !entry.listed {
+		return []string{
+			"it has no payload; if it comes from the API's list, which omits payloads, use 'rowlock schedule export'",
+		}, nil
+	}
+
+	// Payloads are copied by position, so both schedules must have the same tasks.
+	sameTask := func(a, b *rowlockv1.NewTask) bool {
+		return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef()
+	}
+	hasPayloads := slices.ContainsFunc(from, hasPayload)
+	otherTasks := hasPayloads && !slices.EqualFunc(to, from, sameTask)
+	if stored == nil || stored.GetRedacted() || otherTasks {
+		return nil, cli.Usagef(
+			"the API's list omits payloads, and no stored schedule has them: use 'rowlock schedule export'")
+	}
+	if !hasPayloads {
 		return nil, nil
 	}
+
 	for i := range to {
 		to[i].Payload = from[i].GetPayload()
 	}
@@ -292,8 +364,8 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 // keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its
 // JSON, as after an export. The servers compare bytes, and would treat the unfinished runs as
 // outdated.
-func keepSpacing(e entry, stored *rowlockv1.Schedule) {
-	to, from := templates(e), templates(stored)
+func keepSpacing(entry entry, stored *rowlockv1.Schedule) {
+	to, from := templates(entry), templates(stored)
 	for i := range min(len(to), len(from)) {
 		if compact(to[i].GetPayload()) == compact(from[i].GetPayload()) {
 			to[i].Payload = from[i].GetPayload()
@@ -311,11 +383,14 @@ func compact(payload []byte) string {
 }
 
 // missing returns the stored schedules that have the prefix and are not in entries.
-func missing(ctx context.Context, c *cli.Connection, entries []entry, prefix string) (gone []applied, err error) {
+func missing(
+	ctx context.Context, c *cli.Connection, entries []entry, prefix string,
+) (gone []applied, err error) {
 	stored, err := listAll(ctx, c, prefix)
 	if err != nil {
 		return nil, err
 	}
+
 	kept := map[string]bool{}
 	for _, e := range entries {
 		kept[e.GetName()] = true

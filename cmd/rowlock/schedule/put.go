@@ -13,6 +13,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// 'schedule put' and 'schedule set' (set.go) share their flags, and both store a whole schedule.
+// They differ in what the flags are applied to: put starts from an empty schedule, and set from the
+// stored one. A schedule's template is what each tick enqueues: a task, a workflow or a batch.
+
 func putCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put NAME QUEUE (--cron EXPRESSION | --every DURATION)",
@@ -67,25 +71,33 @@ minute. With --deadline, those reports wait until the deadline too.`,
   rowlock schedule put close-day --cron '0 1 * * *' --workflow close-day.json`,
 		Args: putArgs,
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var put schedulePut
 	put.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		request, err := put.request(p, cmd.Flags(), args[0], args[1:])
 		if err != nil {
 			return err
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			// A start in the past gets a warning only if the schedule is new. The put reports any error
+			// that matters.
 			var existing *rowlockv1.GetScheduleResponse
-			if request.GetSpec().GetStartAt() != nil { // The put reports any error that matters.
-				existing, _ = c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: request.GetName()})
+			if request.GetSpec().GetStartAt() != nil {
+				get := &rowlockv1.GetScheduleRequest{Name: request.GetName()}
+				existing, _ = c.ScheduleAPI.GetSchedule(ctx, get)
 			}
+
 			stored, err := send(ctx, p, c, request)
 			if err != nil {
 				return err
 			}
-			if existing.GetSchedule() == nil { // Warn only for a new schedule.
+			if existing.GetSchedule() == nil {
 				p.TellPast("start", request.GetSpec().GetStartAt(), "the schedule starts now")
 			}
 			return printSchedule(p, out, stored)
@@ -100,64 +112,94 @@ func putArgs(cmd *cobra.Command, args []string) error {
 	if err := cli.Args(1, -1)(cmd, args); err != nil {
 		return err
 	}
+
 	crons, err := cmd.Flags().GetStringArray("cron")
 	if err == nil && len(args) > 2 && len(crons) > 0 && !strings.ContainsAny(crons[0], " @") {
-		return cli.Usagef("--cron %q is only one field: put the whole expression in straight quotes, "+
-			"such as --cron '30 9 * * mon-fri'", crons[0])
+		return cli.Usagef(
+			"--cron %q is only one field: put the whole expression in straight quotes, such as --cron '30 9 * * mon-fri'",
+			crons[0])
 	}
 	return cli.Args(1, 2)(cmd, args)
 }
 
 // schedulePut contains the flags of 'schedule put' and 'schedule set'.
 type schedulePut struct {
-	task    cli.TaskFlags
+	// When the schedule ticks.
 	cron    []string
+	dialect string
+	every   interval
+	except  []string
 	zone    string
+	jitter  time.Duration
 	start   string
 	end     string
+
+	// What happens to a tick that is late, or that overlaps an earlier run.
 	misfire string
-	overlap string
-	dialect string
-	except  []string
-	every   interval
-	jitter  time.Duration
-	grace   time.Duration
-	within  cli.Days // the deadline
 	catchUp uint32
+	grace   time.Duration
+	overlap string
+
 	history uint32
-	runs    uint32
-	failed  uint32
+	runs    uint32   // --max-runs
+	failed  uint32   // --max-failures
+	within  cli.Days // --deadline
 	paused  bool
 	dryRun  bool
-	graph   string         // path of the workflow file
-	tasks   *pflag.FlagSet // flags that describe a single task
+
+	// The template.
+	task  cli.TaskFlags
+	tasks *pflag.FlagSet // flags that describe a single task
+	graph string         // path of the workflow file
 }
 
 func (s *schedulePut) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&s.cron, "cron", nil, "cron expression, such as '30 2 * * mon-fri' or @hourly; repeatable")
-	flags.StringVar(&s.dialect, "dialect", "", "syntax of --cron: quartz, spring, eventbridge, jenkins, crontab or kubernetes")
-	flags.Var(&s.every, "every", "fixed interval in whole seconds, instead of --cron; days and weeks follow --zone")
-	flags.StringArrayVar(&s.except, "except", nil, "dates without ticks, such as 2030-12-25 or '*-12-24..*-12-26'; repeatable")
-	flags.StringVar(&s.zone, "zone", "", "time zone of the schedule, such as Europe/Berlin (default UTC)")
-	flags.DurationVar(&s.jitter, "jitter", 0, "maximum jitter for each tick; never delays it past the next tick")
+	flags.StringArrayVar(&s.cron, "cron", nil,
+		"cron expression, such as '30 2 * * mon-fri' or @hourly; repeatable")
+	flags.StringVar(&s.dialect, "dialect", "",
+		"syntax of --cron: quartz, spring, eventbridge, jenkins, crontab or kubernetes")
+	flags.Var(&s.every, "every",
+		"fixed interval in whole seconds, instead of --cron; days and weeks follow --zone")
+	flags.StringArrayVar(&s.except, "except", nil,
+		"dates without ticks, such as 2030-12-25 or '*-12-24..*-12-26'; repeatable")
+	flags.StringVar(&s.zone, "zone", "",
+		"time zone of the schedule, such as Europe/Berlin (default UTC)")
+	flags.DurationVar(&s.jitter, "jitter", 0,
+		"maximum jitter for each tick; never delays it past the next tick")
 	flags.StringVar(&s.start, "start", "", "earliest tick time, such as 2030-01-31T08:00:00Z")
 	flags.StringVar(&s.end, "end", "", "latest tick time")
-	flags.StringVar(&s.misfire, "misfire", "", "policy for missed ticks: fire-once, skip or catch-up (default fire-once)")
-	flags.Uint32Var(&s.catchUp, "catch-up", 0, "maximum number of missed ticks to fire, up to 1000")
-	flags.DurationVar(&s.grace, "grace", 0, "how late a tick may be before it is missed (default 1m)")
-	flags.StringVar(&s.overlap, "overlap", "", "overlap policy: skip, allow, queue-one, replace-waiting, terminate or cancel (default skip)")
-	flags.Uint32Var(&s.history, "history", 0, "number of ticks to keep in the history, up to 1000 (default 100)")
+
+	flags.StringVar(&s.misfire, "misfire", "",
+		"policy for missed ticks: fire-once, skip or catch-up (default fire-once)")
+	flags.Uint32Var(&s.catchUp, "catch-up", 0,
+		"maximum number of missed ticks to fire, up to 1000")
+	flags.DurationVar(&s.grace, "grace", 0,
+		"how late a tick may be before it is missed (default 1m)")
+	flags.StringVar(&s.overlap, "overlap", "",
+		"overlap policy: skip, allow, queue-one, replace-waiting, terminate or cancel (default skip)")
+
+	flags.Uint32Var(&s.history, "history", 0,
+		"number of ticks to keep in the history, up to 1000 (default 100)")
 	flags.Uint32Var(&s.runs, "max-runs", 0, "stop after this many runs (default never)")
-	flags.Uint32Var(&s.failed, "max-failures", 0, "stop after this many consecutive dead letters (default never)")
-	flags.Var(&s.within, "deadline", "report a run as overdue if it has not succeeded this long after its tick, and don't report a missing worker before then; 0 for the default")
+	flags.Uint32Var(&s.failed, "max-failures", 0,
+		"stop after this many consecutive dead letters (default never)")
+	flags.Var(&s.within, "deadline",
+		"report a run as overdue if it has not succeeded this long after its tick, and don't report a missing worker before then; 0 for the default")
+
 	flags.BoolVar(&s.paused, "paused", false, "pause the schedule")
-	flags.BoolVar(&s.dryRun, "dry-run", false, "validate the schedule and show its next ticks without saving it")
-	flags.StringVar(&s.graph, "workflow", "", "workflow file to submit on each tick, or - for stdin")
+	flags.BoolVar(&s.dryRun, "dry-run", false,
+		"validate the schedule and show its next ticks without saving it")
+
+	flags.StringVar(&s.graph, "workflow", "",
+		"workflow file to submit on each tick, or - for stdin")
 	s.tasks = pflag.NewFlagSet("task", pflag.ContinueOnError)
 	s.task.Add(s.tasks)
+
+	// For a schedule, the task flag --batch names a file instead of an existing batch.
 	batch := s.tasks.Lookup("batch")
 	batch.Usage = "batch file to submit on each tick, or - for stdin"
 	flags.AddFlagSet(s.tasks)
+
 	for _, name := range unsupportedTaskFlags {
 		_ = flags.MarkHidden(name)
 	}
@@ -165,42 +207,62 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 
 // readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from
 // the task flags and the queue argument.
-func (s *schedulePut) readTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string) (err error) {
+func (s *schedulePut) readTemplate(
+	p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string,
+) (err error) {
 	flag := ""
 	for _, name := range []string{"workflow", "batch"} {
 		if flags.Changed(name) {
 			flag = name
 		}
 	}
+
 	if flag == "" {
 		if len(queue) == 0 {
-			return cli.Usagef("a queue is required: use 'rowlock schedule put NAME QUEUE', or pass --workflow or --batch")
+			return cli.Usagef(
+				"a queue is required: use 'rowlock schedule put NAME QUEUE', or pass --workflow or --batch")
 		}
 		to.Task, err = s.task.Task(p, flags, queue[0])
 		return err
 	}
+
 	if len(queue) > 0 {
 		return cli.Usagef("omit the queue %s: the --%s file specifies the queues", queue[0], flag)
 	}
 	if other := s.changedTaskFlag(flag); other != "" {
-		return cli.Usagef("--%s applies only to single-task schedules: set task options in the --%s file", other, flag)
+		return cli.Usagef(
+			"--%s applies only to single-task schedules: set task options in the --%s file",
+			other, flag)
 	}
+
 	path := flags.Lookup(flag).Value.String()
-	text, err := taskfile.ReadWhole(path, p.Stdin)
+	if err := readTemplateFile(p, flag, path, to); err != nil {
+		return cli.Usagef("--%s %s: %s; nothing was stored", flag, path, err)
+	}
+	return nil
+}
+
+// readTemplateFile replaces a schedule's template with the contents of a file. flag is "workflow"
+// or "batch".
+func readTemplateFile(p *cli.Program, flag, path string, to *rowlockv1.Schedule) error {
 	to.Task = nil
 	to.Workflow = nil
 	to.Batch = nil
-	if err == nil && flag == "batch" {
-		to.Batch, err = taskfile.ParseBatch(text)
-	} else if err == nil {
-		var graph *rowlockv1.EnqueueGraphRequest
-		if graph, err = taskfile.ParseGraph(text); err == nil {
-			to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
-		}
-	}
+
+	text, err := taskfile.ReadWhole(path, p.Stdin)
 	if err != nil {
-		return cli.Usagef("--%s %s: %s; nothing was stored", flag, path, err)
+		return err
 	}
+	if flag == "batch" {
+		to.Batch, err = taskfile.ParseBatch(text)
+		return err
+	}
+
+	graph, err := taskfile.ParseGraph(text)
+	if err != nil {
+		return err
+	}
+	to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
 	return nil
 }
 
@@ -216,15 +278,27 @@ func (s *schedulePut) changedTaskFlag(but string) (name string) {
 }
 
 // unsupportedTaskFlags are the flags of 'enqueue' that do not apply to a recurring task.
-var unsupportedTaskFlags = []string{"at", "depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure"}
+var unsupportedTaskFlags = []string{
+	"at", "depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure",
+}
 
 // request builds a complete schedule from the flags.
-func (s *schedulePut) request(p *cli.Program, flags *pflag.FlagSet, name string, queue []string) (*rowlockv1.PutScheduleRequest, error) {
-	for flag, want := range map[string]string{"history": "1 to 1000", "catch-up": "1 to 1000", "max-runs": "1 or more", "max-failures": "1 or more"} {
-		if f := flags.Lookup(flag); f.Changed && f.Value.String() == "0" { // Zero would silently select the default.
+func (s *schedulePut) request(
+	p *cli.Program, flags *pflag.FlagSet, name string, queue []string,
+) (*rowlockv1.PutScheduleRequest, error) {
+	// For these flags, zero would silently select the default.
+	ranges := map[string]string{
+		"history":      "1 to 1000",
+		"catch-up":     "1 to 1000",
+		"max-runs":     "1 or more",
+		"max-failures": "1 or more",
+	}
+	for flag, want := range ranges {
+		if f := flags.Lookup(flag); f.Changed && f.Value.String() == "0" {
 			return nil, cli.Usagef("--%s 0: want %s; omit it for the default", flag, want)
 		}
 	}
+
 	to := &rowlockv1.Schedule{Name: name}
 	if err := s.change(flags, to); err != nil {
 		return nil, err
@@ -241,9 +315,20 @@ func (s *schedulePut) request(p *cli.Program, flags *pflag.FlagSet, name string,
 // put returns the request that stores a schedule.
 func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
 	return &rowlockv1.PutScheduleRequest{
-		Name: to.GetName(), Spec: to.GetSpec(), Task: to.GetTask(), Workflow: to.GetWorkflow(), Batch: to.GetBatch(), Misfire: to.GetMisfire(),
-		Overlap: to.GetOverlap(), HistoryTicks: to.GetHistoryTicks(), MaxRuns: to.GetMaxRuns(), MaxFailures: to.GetMaxFailures(),
-		DeadlineSeconds: to.GetDeadlineSeconds(), Paused: to.GetPaused(), DryRun: s.dryRun, RequestId: cli.NewRequestID(),
+		Name:            to.GetName(),
+		Spec:            to.GetSpec(),
+		Task:            to.GetTask(),
+		Workflow:        to.GetWorkflow(),
+		Batch:           to.GetBatch(),
+		Misfire:         to.GetMisfire(),
+		Overlap:         to.GetOverlap(),
+		HistoryTicks:    to.GetHistoryTicks(),
+		MaxRuns:         to.GetMaxRuns(),
+		MaxFailures:     to.GetMaxFailures(),
+		DeadlineSeconds: to.GetDeadlineSeconds(),
+		Paused:          to.GetPaused(),
+		DryRun:          s.dryRun,
+		RequestId:       cli.NewRequestID(),
 	}
 }
 
@@ -260,6 +345,7 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 			return cli.Usagef("--%s does not apply to schedules: each tick creates a separate task", flag)
 		}
 	}
+
 	if to.GetSpec() == nil {
 		to.Spec = &rowlockv1.ScheduleSpec{}
 	}
@@ -269,7 +355,27 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 	if err := s.times(flags, to.GetSpec()); err != nil {
 		return err
 	}
-	for _, d := range []struct {
+	if err := s.setDurations(flags, to); err != nil {
+		return err
+	}
+
+	if flags.Changed("history") {
+		to.HistoryTicks = s.history
+	}
+	if flags.Changed("max-runs") {
+		to.MaxRuns = s.runs
+	}
+	if flags.Changed("max-failures") {
+		to.MaxFailures = s.failed
+	}
+
+	to.Paused = to.GetPaused() || s.paused
+	return s.policies(flags, to)
+}
+
+// setDurations applies --jitter, --grace and --deadline.
+func (s *schedulePut) setDurations(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
+	durations := []struct {
 		flag  string
 		value time.Duration
 		field *float64
@@ -277,35 +383,33 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 		{"jitter", s.jitter, &to.Spec.JitterSeconds},
 		{"grace", s.grace, &to.Misfire.GraceSeconds},
 		{"deadline", time.Duration(s.within), &to.DeadlineSeconds},
-	} {
-		if d.value < 0 || flags.Changed(d.flag) && d.value == 0 && d.flag == "grace" {
+	}
+	for _, d := range durations {
+		changed := flags.Changed(d.flag)
+		zeroGrace := changed && d.value == 0 && d.flag == "grace"
+		if d.value < 0 || zeroGrace {
 			return cli.Usagef("--%s %s: want more than 0", d.flag, d.value)
 		}
-		if flags.Changed(d.flag) {
+		if changed {
 			*d.field = d.value.Seconds()
 		}
 	}
-	for _, n := range []struct {
-		flag  string
-		value uint32
-		field *uint32
-	}{{"history", s.history, &to.HistoryTicks}, {"max-runs", s.runs, &to.MaxRuns}, {"max-failures", s.failed, &to.MaxFailures}} {
-		if flags.Changed(n.flag) {
-			*n.field = n.value
-		}
-	}
-	to.Paused = to.GetPaused() || s.paused
-	return s.policies(flags, to)
+	return nil
 }
 
 // times applies the flags for the expression, time zone, start and end.
 func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) (err error) {
-	if every := s.every.length; flags.Changed("every") && every < time.Second || every%time.Second != 0 {
+	every := s.every.length
+	tooShort := flags.Changed("every") && every < time.Second
+	if tooShort || every%time.Second != 0 {
 		return cli.Usagef("--every %s: want whole seconds, at least 1s", every)
 	}
-	if spec.Expression, err = s.expression(spec.GetExpression(), flags.Changed("except")); err != nil {
+	spec.Expression, err = s.expression(spec.GetExpression(), flags.Changed("except"))
+	if err != nil {
 		return err
 	}
+
+	// The zone comes first, because a local start or end is read in it.
 	if flags.Changed("zone") {
 		spec.TimeZone = s.zone
 	}
@@ -323,9 +427,11 @@ func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) 
 // policies applies --misfire and --overlap. Their values use hyphens where the API uses underscores.
 func (s *schedulePut) policies(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
 	word := func(value string) string { return strings.ReplaceAll(strings.ToLower(value), "-", "_") }
+
 	if s.misfire == "" && flags.Changed("catch-up") {
 		s.misfire = "catch-up"
 	}
+
 	if s.misfire != "" {
 		number, ok := rowlockv1.Misfire_Policy_value[word(s.misfire)]
 		if !ok {
@@ -337,16 +443,21 @@ func (s *schedulePut) policies(flags *pflag.FlagSet, to *rowlockv1.Schedule) err
 	if flags.Changed("catch-up") || !catchUp {
 		to.Misfire.CatchUpTicks = s.catchUp
 	}
+
 	if s.overlap != "" {
 		number, ok := rowlockv1.Overlap_Policy_value[word(s.overlap)]
 		if !ok {
-			return cli.Usagef("--overlap %q: want skip, allow, queue-one, replace-waiting, terminate or cancel", s.overlap)
+			return cli.Usagef(
+				"--overlap %q: want skip, allow, queue-one, replace-waiting, terminate or cancel",
+				s.overlap)
 		}
 		to.Overlap = rowlockv1.Overlap_Policy(number)
 	}
+
 	switch {
 	case catchUp && to.GetMisfire().GetCatchUpTicks() == 0:
-		return cli.Usagef("--misfire catch-up requires --catch-up N, the maximum number of missed ticks to fire")
+		return cli.Usagef(
+			"--misfire catch-up requires --catch-up N, the maximum number of missed ticks to fire")
 	case !catchUp && s.catchUp > 0:
 		return cli.Usagef("--catch-up requires --misfire catch-up")
 	}

@@ -19,14 +19,16 @@ import (
 // Command returns the 'rowlock schedule' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "schedule",
-		Short:   "Manage cron and interval schedules",
-		Example: "  rowlock schedule put nightly reports --cron '30 2 * * *' --zone Europe/Berlin\n  rowlock schedule history nightly",
+		Use:   "schedule",
+		Short: "Manage cron and interval schedules",
+		Example: "  rowlock schedule put nightly reports --cron '30 2 * * *' --zone Europe/Berlin\n" +
+			"  rowlock schedule history nightly",
 	}
 	cmd.AddCommand(
-		putCommand(p), setCommand(p), getCommand(p), listCommand(p), pauseCommand(p), resumeCommand(p),
-		triggerCommand(p), backfillCommand(p), historyCommand(p), deleteCommand(p), exportCommand(p), applyCommand(p),
-		importCommand(p), acknowledgeCommand(p),
+		putCommand(p), setCommand(p), getCommand(p), listCommand(p), pauseCommand(p),
+		resumeCommand(p), triggerCommand(p), backfillCommand(p), historyCommand(p),
+		deleteCommand(p), exportCommand(p), applyCommand(p), importCommand(p),
+		acknowledgeCommand(p),
 	)
 	return cmd
 }
@@ -38,17 +40,22 @@ func printSchedule(p *cli.Program, out *cli.Output, s *rowlockv1.Schedule) error
 
 func getCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "get NAME",
-		Short:   "Show a schedule and its next ticks",
-		Example: "  rowlock schedule get nightly\n  rowlock schedule get nightly -o json | jq .next_times",
-		Args:    cli.Args(1, 1),
+		Use:   "get NAME",
+		Short: "Show a schedule and its next ticks",
+		Example: "  rowlock schedule get nightly\n" +
+			"  rowlock schedule get nightly -o json | jq .next_times",
+		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	stale := cli.StaleFlag(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0], Stale: *stale})
+			req := &rowlockv1.GetScheduleRequest{Name: args[0], Stale: *stale}
+			resp, err := c.ScheduleAPI.GetSchedule(ctx, req)
 			if err != nil {
 				return err
 			}
@@ -61,18 +68,24 @@ func getCommand(p *cli.Program) *cobra.Command {
 
 func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List schedules with their next ticks and health",
-		Example: "  rowlock schedule list\n  rowlock schedule list --unhealthy\n  rowlock schedule list --prefix billing- --all -o json",
-		Args:    cli.Args(0, 0),
+		Use:   "list",
+		Short: "List schedules with their next ticks and health",
+		Example: "  rowlock schedule list\n" +
+			"  rowlock schedule list --unhealthy\n" +
+			"  rowlock schedule list --prefix billing- --all -o json",
+		Args: cli.Args(0, 0),
 	}
+
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	page := cli.NewListing(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	prefix := cmd.Flags().String("prefix", "", "filter by name prefix")
-	unhealthy := cmd.Flags().Bool("unhealthy", false, "list only schedules that are failing, overdue, blocked, stopped or without a worker")
-	paused := cmd.Flags().Bool("paused", false, "list only paused schedules, with who paused them and why")
+	unhealthy := cmd.Flags().Bool("unhealthy", false,
+		"list only schedules that are failing, overdue, blocked, stopped or without a worker")
+	paused := cmd.Flags().Bool("paused", false,
+		"list only paused schedules, with who paused them and why")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		none := "No schedules: create one with 'rowlock schedule put'."
 		if *unhealthy {
@@ -80,17 +93,27 @@ func listCommand(p *cli.Program) *cobra.Command {
 		}
 		rows := render.Schedules(p.Now())
 		if *paused {
-			none, rows = "No paused schedules.", render.PausedSchedules(p.Now())
+			none = "No paused schedules."
+			rows = render.PausedSchedules(p.Now())
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return cli.List(p, page, out, rows, none, func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
+			fetch := func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
 				resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
-					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix, Unhealthy: *unhealthy, Paused: *paused,
+					Limit:     limit,
+					Cursor:    cursor,
+					Stale:     page.Stale,
+					Prefix:    *prefix,
+					Unhealthy: *unhealthy,
+					Paused:    *paused,
 				})
 				list := render.NewSchedules(resp.GetSchedules())
-				list = slices.DeleteFunc(list, func(s render.Schedule) bool { return *paused && !s.Paused }) // older servers ignore the filter
+				if *paused { // Older servers ignore the filter.
+					list = slices.DeleteFunc(list, func(s render.Schedule) bool { return !s.Paused })
+				}
 				return list, resp, err
-			})
+			}
+			return cli.List(p, page, out, rows, none, fetch)
 		})
 	}
 	return cmd
@@ -98,49 +121,73 @@ func listCommand(p *cli.Program) *cobra.Command {
 
 func historyCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "history NAME",
-		Short:   "List a schedule's ticks and their outcomes, newest first",
-		Example: "  rowlock schedule history nightly\n  rowlock schedule history nightly --all -o json",
-		Args:    cli.Args(1, 1),
+		Use:   "history NAME",
+		Short: "List a schedule's ticks and their outcomes, newest first",
+		Example: "  rowlock schedule history nightly\n" +
+			"  rowlock schedule history nightly --all -o json",
+		Args: cli.Args(1, 1),
 	}
+
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	page := cli.NewListing(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return cli.List(p, page, out, render.Ticks, "No ticks yet.", func(limit uint32, cursor string) ([]render.Tick, cli.PageAnswer, error) {
-				resp, err := c.ScheduleAPI.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{
-					Name: args[0], Limit: limit, Cursor: cursor, Stale: page.Stale,
+			fetch := func(limit uint32, cursor string) ([]render.Tick, cli.PageAnswer, error) {
+				return readTicks(ctx, c, &rowlockv1.ListScheduleHistoryRequest{
+					Name:   args[0],
+					Limit:  limit,
+					Cursor: cursor,
+					Stale:  page.Stale,
 				})
-				if err != nil {
-					return nil, resp, err
-				}
-				ticks := render.NewTicks(resp.GetTicks())
-				return ticks, resp, forEachConcurrently(ctx, len(ticks), func(ctx context.Context, i int) error { return fillTickResult(ctx, c, &ticks[i], page.Stale) })
-			})
+			}
+			return cli.List(p, page, out, render.Ticks, "No ticks yet.", fetch)
 		})
 	}
 	return cmd
 }
 
+// readTicks reads one page of a schedule's history, with the results of its runs.
+func readTicks(
+	ctx context.Context, c *cli.Connection, req *rowlockv1.ListScheduleHistoryRequest,
+) ([]render.Tick, cli.PageAnswer, error) {
+	resp, err := c.ScheduleAPI.ListScheduleHistory(ctx, req)
+	if err != nil {
+		return nil, resp, err
+	}
+
+	ticks := render.NewTicks(resp.GetTicks())
+	err = forEachConcurrently(ctx, len(ticks), func(ctx context.Context, i int) error {
+		return fillTickResult(ctx, c, &ticks[i], req.GetStale())
+	})
+	return ticks, resp, err
+}
+
 // fillTickResult adds the state of the task, workflow or batch that a tick created. It adds nothing
 // if that object is no longer retained or the caller may not read it.
-func fillTickResult(ctx context.Context, c *cli.Connection, t *render.Tick, stale bool) (err error) {
+func fillTickResult(
+	ctx context.Context, c *cli.Connection, tick *render.Tick, stale bool,
+) (err error) {
 	switch {
-	case t.Outcome != render.Fired: // Any ID belongs to the run that blocked this tick.
-	case t.TaskID != "":
+	case tick.Outcome != render.Fired: // Any ID belongs to the run that blocked this tick.
+	case tick.TaskID != "":
+		req := &rowlockv1.GetTaskRequest{Id: tick.TaskID, OmitPayload: true, Stale: stale}
 		var resp *rowlockv1.GetTaskResponse
-		resp, err = c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: t.TaskID, OmitPayload: true, Stale: stale})
-		t.TaskEnded(resp.GetTask())
-	case t.WorkflowID != "":
+		resp, err = c.TaskAPI.GetTask(ctx, req)
+		tick.TaskEnded(resp.GetTask())
+	case tick.WorkflowID != "":
+		req := &rowlockv1.GetWorkflowRequest{Id: tick.WorkflowID, Stale: stale}
 		var resp *rowlockv1.GetWorkflowResponse
-		resp, err = c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.WorkflowID, Stale: stale})
-		t.WorkflowEnded(resp.GetWorkflow())
-	case t.BatchID != "":
+		resp, err = c.WorkflowAPI.GetWorkflow(ctx, req)
+		tick.WorkflowEnded(resp.GetWorkflow())
+	case tick.BatchID != "":
+		req := &rowlockv1.GetBatchRequest{Id: tick.BatchID, Stale: stale}
 		var resp *rowlockv1.GetBatchResponse
-		resp, err = c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: t.BatchID, Stale: stale})
-		t.BatchEnded(resp.GetBatch())
+		resp, err = c.BatchAPI.GetBatch(ctx, req)
+		tick.BatchEnded(resp.GetBatch())
 	}
+
 	if code := status.Code(err); code == codes.NotFound || code == codes.PermissionDenied {
 		return nil
 	}
@@ -168,39 +215,57 @@ trigger with the same {{nominal_date}} may.`,
 		Example: "  rowlock schedule trigger nightly",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var id string
 	cli.RequestIDVar(cmd.Flags(), &id)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if id == "" {
 			id = cli.NewRequestID()
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.ScheduleAPI.TriggerSchedule(ctx, &rowlockv1.TriggerScheduleRequest{Name: args[0], RequestId: id})
-			if err != nil {
-				return err
-			}
-			created := cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId())
-			for _, tick := range replacedBy(ctx, c, args[0], created) {
-				fmt.Fprintln(p.Stderr, describeReplacedRun(args[0], tick))
-			}
-			for _, run := range resp.GetFailedRuns() {
-				fmt.Fprintln(p.Stderr, describeFailedRun(run))
-			}
-			if !out.People() {
-				return out.Print(triggered{
-					TaskID: resp.GetTaskId(), Queued: resp.GetQueued(), WorkflowID: resp.GetWorkflowId(), BatchID: resp.GetBatchId(),
-				}, nil)
-			}
-			if resp.GetQueued() {
-				fmt.Fprintln(p.Stderr, "Queued: the task is enqueued when the previous run finishes.")
-				return nil
-			}
-			_, err = fmt.Fprintln(p.Stdout, created)
-			return err
+			return triggerSchedule(ctx, p, c, out, args[0], id)
 		})
 	}
 	return cmd
+}
+
+// triggerSchedule starts a run of the named schedule, and prints the ID of what it created. On
+// stderr, it names the runs that the new one replaced, and those that have failed.
+func triggerSchedule(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, name, requestID string,
+) error {
+	req := &rowlockv1.TriggerScheduleRequest{Name: name, RequestId: requestID}
+	resp, err := c.ScheduleAPI.TriggerSchedule(ctx, req)
+	if err != nil {
+		return err
+	}
+
+	created := cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId())
+	for _, tick := range replacedBy(ctx, c, name, created) {
+		fmt.Fprintln(p.Stderr, describeReplacedRun(name, tick))
+	}
+	for _, run := range resp.GetFailedRuns() {
+		fmt.Fprintln(p.Stderr, describeFailedRun(run))
+	}
+
+	if !out.People() {
+		result := triggered{
+			TaskID:     resp.GetTaskId(),
+			Queued:     resp.GetQueued(),
+			WorkflowID: resp.GetWorkflowId(),
+			BatchID:    resp.GetBatchId(),
+		}
+		return out.Print(result, nil /* table */)
+	}
+	if resp.GetQueued() {
+		fmt.Fprintln(p.Stderr, "Queued: the task is enqueued when the previous run finishes.")
+		return nil
+	}
+	_, err = fmt.Fprintln(p.Stdout, created)
+	return err
 }
 
 // describeFailedRun names a run that has a dead letter, and the command that retries it. Only the
@@ -213,7 +278,8 @@ func describeFailedRun(run *rowlockv1.FailedRun) string {
 	case run.GetBatchId() != "":
 		dead = fmt.Sprintf("--where 'batch_id == %q'", run.GetBatchId())
 	}
-	return fmt.Sprintf("The run of %s failed, and a trigger does not retry it. If no other run does its work, retry it: rowlock dlq retry %s",
+	return fmt.Sprintf(
+		"The run of %s failed, and a trigger does not retry it. If no other run does its work, retry it: rowlock dlq retry %s",
 		run.GetNominalAt().AsTime().Format(time.RFC3339), dead)
 }
 
@@ -224,19 +290,29 @@ func deleteCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock schedule delete nightly --yes",
 		Args:    cli.Args(1, 1),
 	}
-	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	confirm := p.YesFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if _, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]}); err != nil {
+			name := args[0]
+
+			// Report a missing schedule before asking for confirmation.
+			_, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: name})
+			if err != nil {
 				return err
 			}
-			if err := confirm.Ask(true, "delete schedule %s and its history", args[0]); err != nil {
+			err = confirm.Ask(true /* destroys */, "delete schedule %s and its history", name)
+			if err != nil {
 				return err
 			}
-			if _, err := c.ScheduleAPI.DeleteSchedule(ctx, &rowlockv1.DeleteScheduleRequest{Name: args[0], RequestId: cli.NewRequestID()}); err != nil {
+
+			req := &rowlockv1.DeleteScheduleRequest{Name: name, RequestId: cli.NewRequestID()}
+			if _, err := c.ScheduleAPI.DeleteSchedule(ctx, req); err != nil {
 				return err
 			}
-			fmt.Fprintf(p.Stderr, "Schedule %s was deleted; its tasks continue.\n", args[0])
+			fmt.Fprintf(p.Stderr, "Schedule %s was deleted; its tasks continue.\n", name)
 			return nil
 		})
 	}

@@ -29,10 +29,13 @@ failure handler and its queue, and --on-failure none removes them.`,
   rowlock schedule set poll --every 2h --max-attempts 5 --dry-run`,
 		Args: cli.Args(1, 2),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var put schedulePut
 	put.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
 			return cli.Usagef("nothing to change; 'rowlock help schedule set' lists the flags")
@@ -41,24 +44,31 @@ failure handler and its queue, and --on-failure none removes them.`,
 		if err != nil {
 			return err
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
+			req := &rowlockv1.GetScheduleRequest{Name: args[0]}
+			resp, err := c.ScheduleAPI.GetSchedule(ctx, req)
 			if err != nil {
 				return err
 			}
-			to := resp.GetSchedule()
-			if err := put.change(cmd.Flags(), to); err != nil {
+
+			schedule := resp.GetSchedule()
+			if err := put.change(cmd.Flags(), schedule); err != nil {
 				return err
 			}
-			if err := put.updateTemplate(p, cmd.Flags(), to, part, args[1:]); err != nil {
+			if err := put.updateTemplate(p, cmd.Flags(), schedule, part, args[1:]); err != nil {
 				return err
 			}
-			stored, err := send(ctx, p, c, put.put(to))
+			stored, err := send(ctx, p, c, put.put(schedule))
 			if err != nil {
 				return err
 			}
-			if !put.dryRun && stored.GetRevision()-to.GetRevision() > 1 { // An update that changes nothing keeps the revision.
-				fmt.Fprintf(p.Stderr, "This update overwrote a concurrent change to schedule %s: review the result.\n", args[0])
+
+			// This update adds one to the revision, or nothing if it makes no change.
+			if !put.dryRun && stored.GetRevision()-schedule.GetRevision() > 1 {
+				fmt.Fprintf(p.Stderr,
+					"This update overwrote a concurrent change to schedule %s: review the result.\n",
+					args[0])
 			}
 			return printSchedule(p, out, stored)
 		})
@@ -68,60 +78,88 @@ failure handler and its queue, and --on-failure none removes them.`,
 
 // anyChanged reports whether any schedule flag other than --dry-run was set.
 func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
+	// flags also has the flags for the connection and the output, so a new set provides the names.
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(schedulePut).add(own)
-	own.VisitAll(func(f *pflag.Flag) { given = given || f.Name != "dry-run" && flags.Changed(f.Name) })
+	own.VisitAll(func(flag *pflag.Flag) {
+		if flag.Name != "dry-run" && flags.Changed(flag.Name) {
+			given = true
+		}
+	})
 	return given
 }
 
 // updateTemplate changes what each tick enqueues. --workflow and --batch replace the template, and
 // task flags are merged into the existing task.
-func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string) error {
+func (s *schedulePut) updateTemplate(
+	p *cli.Program, flags *pflag.FlagSet,
+	to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string,
+) error {
 	if flags.Changed("workflow") || flags.Changed("batch") {
 		return s.readTemplate(p, flags, to, queue)
 	}
-	switch flag := s.changedTaskFlag(""); {
-	case to.GetTask() != nil:
-	case flag != "":
-		return cli.Usagef("--%s applies only to single-task schedules: change this schedule's tasks with --workflow or --batch", flag)
-	case len(queue) > 0:
-		return cli.Usagef("omit the queue %s: this schedule submits a workflow or batch; change it with --workflow or --batch", queue[0])
-	default:
+
+	if template := to.GetTask(); template != nil {
+		mergeTask(flags, template, part)
+		if len(queue) > 0 {
+			template.Queue = queue[0]
+		}
 		return nil
 	}
-	t := to.GetTask()
-	for flag, reset := range map[string]func(){ // proto.Merge would add to these maps and ignore zero values.
-		"label":             func() { maps.DeleteFunc(t.Labels, func(name, _ string) bool { return name != task.ImportLabel }) },
-		"ttl":               func() { t.TtlSeconds = 0 },
-		"timeout":           func() { t.TimeoutSeconds = 0 },
-		"max-attempts":      func() { t.MaxAttempts = 0 },
-		"max-worker-deaths": func() { t.MaxWorkerDeaths = 0 },
-		"require":           func() { t.Require = nil },
-		"on-failure":        func() { t.OnFailure = nil },
-		"delay":             func() { t.DelaySeconds = 0 },
-		"ordered":           func() { t.Ordered = false },
-		"debounce-max":      func() { t.DebounceMaxSeconds = 0 },
-		"unique-window":     func() { t.UniqueWindowSeconds = 0 },
-	} {
+
+	// The schedule submits a workflow or a batch.
+	if flag := s.changedTaskFlag(""); flag != "" {
+		return cli.Usagef(
+			"--%s applies only to single-task schedules: change this schedule's tasks with --workflow or --batch",
+			flag)
+	}
+	if len(queue) > 0 {
+		return cli.Usagef(
+			"omit the queue %s: this schedule submits a workflow or batch; change it with --workflow or --batch",
+			queue[0])
+	}
+	return nil
+}
+
+// mergeTask applies the task flags that were set, whose values are in part, to a schedule's task.
+func mergeTask(flags *pflag.FlagSet, template, part *rowlockv1.NewTask) {
+	// proto.Merge adds to maps and ignores zero values, so these fields are cleared first.
+	isUserLabel := func(name, _ string) bool { return name != task.ImportLabel }
+	resets := map[string]func(){
+		"label":             func() { maps.DeleteFunc(template.Labels, isUserLabel) },
+		"ttl":               func() { template.TtlSeconds = 0 },
+		"timeout":           func() { template.TimeoutSeconds = 0 },
+		"max-attempts":      func() { template.MaxAttempts = 0 },
+		"max-worker-deaths": func() { template.MaxWorkerDeaths = 0 },
+		"require":           func() { template.Require = nil },
+		"on-failure":        func() { template.OnFailure = nil },
+		"delay":             func() { template.DelaySeconds = 0 },
+		"ordered":           func() { template.Ordered = false },
+		"debounce-max":      func() { template.DebounceMaxSeconds = 0 },
+		"unique-window":     func() { template.UniqueWindowSeconds = 0 },
+	}
+	for flag, reset := range resets {
 		if flags.Changed(flag) {
 			reset()
 		}
 	}
-	if b := part.GetBackoff(); b != nil && (flags.Changed("retry-delays") || len(t.GetBackoff().GetDelaysSeconds()) > 0) {
-		t.Backoff = nil // Fixed delays and exponential backoff are mutually exclusive.
+
+	// Fixed delays and exponential backoff are mutually exclusive.
+	hadFixedDelays := len(template.GetBackoff().GetDelaysSeconds()) > 0
+	if part.GetBackoff() != nil && (flags.Changed("retry-delays") || hadFixedDelays) {
+		template.Backoff = nil
 	}
-	proto.Merge(t, part)
+
+	proto.Merge(template, part)
+
+	// These values remove their options.
 	if part.GetOnFailure().GetKind() == "none" {
-		t.OnFailure = nil
+		template.OnFailure = nil
 	}
-	if t.GetGiveUpAfterSeconds() == 0 {
-		t.GiveUpAfterSeconds = nil
+	if template.GetGiveUpAfterSeconds() == 0 {
+		template.GiveUpAfterSeconds = nil
 	}
-	if t.GetCost() == 0 {
-		t.Cost = nil
+	if template.GetCost() == 0 {
+		template.Cost = nil
 	}
-	if len(queue) > 0 {
-		t.Queue = queue[0]
-	}
-	return nil
 }
