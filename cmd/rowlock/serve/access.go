@@ -14,15 +14,14 @@ import (
 
 // accessFlags configure authentication and the audit file.
 type accessFlags struct {
-	bootstrap string
+	bootstrap string // the path of the bootstrap token file
 	anonymous bool
-
-	oidc issuerFlags
+	oidc      issuerFlags
+	insecure  bool
 
 	auditFile  string
 	auditSize  cli.ByteSize
 	auditFiles int
-	insecure   bool
 }
 
 func (a *accessFlags) add(flags *pflag.FlagSet) {
@@ -31,11 +30,17 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.anonymous, "accept-anonymous", false,
 		"give full access to requests without a token, while you enable tokens in a running cluster")
 	a.oidc.add(flags)
+
 	a.auditSize = 64 << 20
-	flags.StringVar(&a.auditFile, "audit-file", "", "also write the audit log to this file, as JSON lines")
-	flags.Var(&a.auditSize, "audit-file-size", "rotate --audit-file at this size, to FILE.1, FILE.2 and so on")
+	flags.StringVar(&a.auditFile, "audit-file", "",
+		"also write the audit log to this file, as JSON lines")
+	flags.Var(&a.auditSize, "audit-file-size",
+		"rotate --audit-file at this size, to FILE.1, FILE.2 and so on")
 	flags.IntVar(&a.auditFiles, "audit-files", 10, "number of rotated audit files to keep")
-	cli.Settings(flags, "bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size", "audit-files")
+
+	cli.Settings(flags,
+		"bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size",
+		"audit-files")
 }
 
 // insecureVariable follows advice to pass --insecure. An argument of 'docker run' would replace the
@@ -52,18 +57,27 @@ func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 // findCredentials fills in the settings from --credentials-dir. The directory may be missing,
 // because the container image and the Debian package always name one.
 func (s *serveFlags) findCredentials(logger *slog.Logger) error {
-	if mounted, err := s.credentials.Mounted(); !mounted {
-		if err == nil && s.credentials.Path != "" {
-			logger.Warn("--credentials-dir does not exist, so it enables neither TLS nor tokens", "dir", s.credentials.Path)
-		}
+	mounted, err := s.credentials.Mounted()
+	if err != nil {
 		return err
 	}
+	if !mounted {
+		if s.credentials.Path != "" {
+			logger.Warn("--credentials-dir does not exist, so it enables neither TLS nor tokens",
+				"dir", s.credentials.Path)
+		}
+		return nil
+	}
+
 	files := map[string]*string{
-		cli.CredentialCert: &s.secure.files.Cert, cli.CredentialKey: &s.secure.files.Key, cli.CredentialCA: &s.secure.files.CA,
+		cli.CredentialCert:  &s.secure.files.Cert,
+		cli.CredentialKey:   &s.secure.files.Key,
+		cli.CredentialCA:    &s.secure.files.CA,
 		cli.CredentialToken: &s.access.bootstrap,
 	}
 	s.credentials.Fill(files)
-	if s.secure.clients { // a cluster may rely on client certificates alone, so the token is used but not required
+	// A cluster may rely on client certificates alone, so the token is used but not required.
+	if s.secure.clients {
 		delete(files, cli.CredentialToken)
 	}
 	return s.credentials.Require(files)
@@ -72,26 +86,33 @@ func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 // open validates the flags and reads the bootstrap token file, if one is set.
 func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	if a.auditSize < 1<<16 || a.auditFiles < 0 {
-		return access.Bootstrap{}, cli.Usagef("--audit-file-size must be at least 64KiB, and --audit-files at least 0")
+		return access.Bootstrap{}, cli.Usagef(
+			"--audit-file-size must be at least 64KiB, and --audit-files at least 0")
 	}
+
 	if a.bootstrap == "" {
 		if a.anonymous {
-			return access.Bootstrap{}, cli.Usagef("--accept-anonymous requires --bootstrap-token-file, which enables authentication")
+			return access.Bootstrap{}, cli.Usagef(
+				"--accept-anonymous requires --bootstrap-token-file, which enables authentication")
 		}
 		if len(a.oidc.list) > 0 {
-			return access.Bootstrap{}, cli.Usagef("--oidc-issuer requires --bootstrap-token-file, which enables authentication")
+			return access.Bootstrap{}, cli.Usagef(
+				"--oidc-issuer requires --bootstrap-token-file, which enables authentication")
 		}
 		return access.Bootstrap{}, nil
 	}
-	b, err := access.ReadBootstrap(a.bootstrap)
+
+	bootstrap, err := access.ReadBootstrap(a.bootstrap)
 	if err != nil {
-		return b, cli.Usagef("--bootstrap-token-file: %s", err)
+		return bootstrap, cli.Usagef("--bootstrap-token-file: %s", err)
 	}
-	if b.Token == "" && security == nil {
-		return b, cli.Usagef("--bootstrap-token-file %s contains only a hash, but members without TLS authenticate with the token itself: "+
-			"add the token to the file, or enable TLS with --tls-cert", a.bootstrap)
+	if bootstrap.Token == "" && security == nil {
+		return bootstrap, cli.Usagef(
+			"--bootstrap-token-file %s contains only a hash, but members without TLS authenticate with the token itself: "+
+				"add the token to the file, or enable TLS with --tls-cert",
+			a.bootstrap)
 	}
-	return b, nil
+	return bootstrap, nil
 }
 
 // reachable returns the flag of the first listener that other machines can reach, or "" if there is
@@ -107,11 +128,14 @@ func reachable(listeners []listener) string {
 
 // exposed returns an error if other machines can reach a port that is not protected. Such a server
 // refuses to bootstrap a cluster; a member of an existing cluster only logs a warning.
-func (a *accessFlags) exposed(listeners []listener, security *cert.Security, credentialsDir string) error {
+func (a *accessFlags) exposed(
+	listeners []listener, security *cert.Security, credentialsDir string,
+) error {
 	port := reachable(listeners)
 	if port == "" || a.insecure {
 		return nil
 	}
+
 	const help = " (see 'rowlock cert' and 'rowlock token new')"
 	var remedy string
 	switch {
@@ -132,7 +156,10 @@ func (a *accessFlags) exposed(listeners []listener, security *cert.Security, cre
 	default:
 		return nil
 	}
-	return cli.Exitf(cli.ExitRefused, "--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureVariable, port, remedy)
+
+	return cli.Exitf(cli.ExitRefused,
+		"--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureVariable,
+		port, remedy)
 }
 
 // authRequiredError adds advice to the error of a server that lacks credentials.
@@ -146,6 +173,9 @@ func (s *serveFlags) authRequiredError(err error) error {
 	default:
 		remedy = "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
 	}
-	return cli.Exitf(cli.ExitRefused, "%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
-		"'rowlock server --insecure'"+insecureVariable, err, reachable(s.listeners()), remedy, s.dataDir)
+
+	return cli.Exitf(cli.ExitRefused,
+		"%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
+			"'rowlock server --insecure'"+insecureVariable,
+		err, reachable(s.listeners()), remedy, s.dataDir)
 }

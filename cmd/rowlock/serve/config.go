@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	_ "net/http/pprof" // for --pprof; it adds global routes, so libraries must not import it
 
+	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/raftfsm"
@@ -16,7 +17,8 @@ import (
 // config converts the flags to a server configuration. It reads the credential files and probes the
 // backup destinations.
 func (s *serveFlags) config(
-	ctx context.Context, p *cli.Program, member *memberFlags, embedded *embeddedWorker, logger *slog.Logger,
+	ctx context.Context, p *cli.Program, member *memberFlags,
+	embedded *embeddedWorker, logger *slog.Logger,
 ) (*server.Config, error) {
 	if err := rpc.CheckAllowedHosts(s.httpHosts); err != nil {
 		return nil, cli.Usagef("--http-allowed-hosts: %v", err)
@@ -24,6 +26,9 @@ func (s *serveFlags) config(
 	if err := s.alerts.check(); err != nil {
 		return nil, err
 	}
+
+	// The credentials directory comes first, because it provides the default paths of the TLS files
+	// and the token.
 	if err := s.findCredentials(logger); err != nil {
 		return nil, err
 	}
@@ -42,32 +47,84 @@ func (s *serveFlags) config(
 	for _, issuer := range issuers {
 		issuer.LogTo(logger)
 	}
+
 	archive, schedule, err := s.destinations(ctx, p.Version, logger)
 	if err != nil {
 		return nil, err
 	}
+
+	return &server.Config{
+		Node: s.nodeConfig(member, archive),
+		API: rpc.Config{
+			APIAddr:          s.apiAddr,
+			HTTPAddr:         s.httpAddr,
+			Pprof:            s.pprof,
+			MetricQueues:     s.metrics,
+			AllowedHosts:     s.httpHosts,
+			Bootstrap:        bootstrap,
+			Anonymous:        s.access.anonymous,
+			Issuers:          issuers,
+			AlertCredentials: s.alerts.Credentials,
+			DashboardURL:     s.alerts.dashboard,
+			AlertRefusal:     s.alerts.refusal,
+			Surroundings: func() *rowlockv1.GetSecurityResponse {
+				return s.securityReport(embedded)
+			},
+		},
+		Membership: s.membershipConfig(member, security),
+		Audit: server.AuditConfig{
+			Path: s.access.auditFile,
+			Size: int64(s.access.auditSize),
+			Keep: s.access.auditFiles,
+		},
+		Memory:        s.memory.config(),
+		Backups:       schedule,
+		ShutdownDelay: member.shutdownDelay,
+		AddProcessors: p.Getenv("GOMAXPROCS") == "",
+		Version:       p.Version,
+		Security:      security,
+		Logger:        logger,
+		Now:           p.Now,
+		Reachable:     reachable(s.listeners()) != "",
+		Insecure:      s.access.insecure,
+	}, nil
+}
+
+// nodeConfig returns the configuration of the member's Raft node and storage.
+func (s *serveFlags) nodeConfig(member *memberFlags, archive *raftfsm.ArchiveConfig) raftfsm.Config {
 	raft := member.raft()
 	raft.ArchiveBytes = uint64(s.archive.Keep)
-	return &server.Config{
-		Node: raftfsm.Config{
-			DataDir: s.dataDir, NodeID: member.nodeID, RaftAddr: s.raftAddr, AdvertiseHost: member.advertiseHost,
-			MaxVoters: member.maxVoters, Raft: raft, SessionTTL: s.sessionTTL, MinFree: uint64(s.minFree),
-			Events: s.eventBuffer(), Output: s.output.config(), Vacuum: s.vacuum.config(), LogKind: store.LogKind(s.logStore), HoldTimers: s.holdTimers,
-			BackupRate: s.backupRate.Config(), Archive: archive, MaxFeatureLevel: member.maxFeatureLevel, TaskIDsFromOne: member.taskIDsFromOne,
-		},
-		API: rpc.Config{
-			APIAddr: s.apiAddr, HTTPAddr: s.httpAddr, Pprof: s.pprof, MetricQueues: s.metrics, AllowedHosts: s.httpHosts,
-			Bootstrap: bootstrap, Anonymous: s.access.anonymous, Issuers: issuers, AlertCredentials: s.alerts.Credentials,
-			DashboardURL: s.alerts.dashboard, AlertRefusal: s.alerts.refusal,
-			Surroundings: func() *rowlockv1.GetSecurityResponse { return s.securityReport(embedded) },
-		},
-		Membership: server.MembershipConfig{
-			Join: member.join, BootstrapExpect: member.bootstrapExpect, LeaveOnStop: member.leaveOnStop, StatefulSet: member.replicas,
-			Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path), RaftReachable: server.Reachable(s.raftAddr),
-		},
-		Audit:  server.AuditConfig{Path: s.access.auditFile, Size: int64(s.access.auditSize), Keep: s.access.auditFiles},
-		Memory: s.memory.config(), Backups: schedule, ShutdownDelay: member.shutdownDelay, AddProcessors: p.Getenv("GOMAXPROCS") == "",
-		Version: p.Version, Security: security, Logger: logger, Now: p.Now,
-		Reachable: reachable(s.listeners()) != "", Insecure: s.access.insecure,
-	}, nil
+	return raftfsm.Config{
+		DataDir:         s.dataDir,
+		NodeID:          member.nodeID,
+		RaftAddr:        s.raftAddr,
+		AdvertiseHost:   member.advertiseHost,
+		MaxVoters:       member.maxVoters,
+		Raft:            raft,
+		SessionTTL:      s.sessionTTL,
+		MinFree:         uint64(s.minFree),
+		Events:          s.eventBuffer(),
+		Output:          s.output.config(),
+		Vacuum:          s.vacuum.config(),
+		LogKind:         store.LogKind(s.logStore),
+		HoldTimers:      s.holdTimers,
+		BackupRate:      s.backupRate.Config(),
+		Archive:         archive,
+		MaxFeatureLevel: member.maxFeatureLevel,
+		TaskIDsFromOne:  member.taskIDsFromOne,
+	}
+}
+
+// membershipConfig returns the settings with which the member joins and leaves its cluster.
+func (s *serveFlags) membershipConfig(
+	member *memberFlags, security *cert.Security,
+) server.MembershipConfig {
+	return server.MembershipConfig{
+		Join:            member.join,
+		BootstrapExpect: member.bootstrapExpect,
+		LeaveOnStop:     member.leaveOnStop,
+		StatefulSet:     member.replicas,
+		Exposed:         s.access.exposed(s.listeners(), security, s.credentials.Path),
+		RaftReachable:   server.Reachable(s.raftAddr),
+	}
 }

@@ -45,16 +45,21 @@ second. SIGHUP reloads certificates.`,
       --join n1.example.com,n2.example.com,n3.example.com --bootstrap-expect 3`,
 		Args: cli.Args(0, 0),
 	}
+
 	serve := newServeFlags(p, cmd)
 	var member memberFlags
 	member.add(cmd)
 	serve.backup.Add(cmd.Flags(), &serve.archive)
 	serve.access.addInsecure(cmd.Flags())
+
 	var workers workerFlags
 	workers.addEmbedded(cmd.Flags())
-	withWorker := cmd.Flags().Bool("with-worker", false, "run an embedded worker for --queues; --exec and --http are ignored without it")
-	drill := cmd.Flags().Bool("drill", false, "run a restored copy that writes no backups, sends no alerts, runs no worker and ignores --join")
+	withWorker := cmd.Flags().Bool("with-worker", false,
+		"run an embedded worker for --queues; --exec and --http are ignored without it")
+	drill := cmd.Flags().Bool("drill", false,
+		"run a restored copy that writes no backups, sends no alerts, runs no worker and ignores --join")
 	cli.Settings(cmd.Flags(), "with-worker", "drill")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if serve.dataDir == "" {
 			return cli.Usagef("--data-dir is required")
@@ -62,12 +67,14 @@ second. SIGHUP reloads certificates.`,
 		if *drill {
 			return runDrill(cmd.Context(), p, serve, member)
 		}
+
 		if err := member.complete(); err != nil {
 			return err
 		}
 		if !*withWorker { // Ignore worker settings, which may come from a shared config file.
-			return runMember(cmd.Context(), p, serve, member, nil)
+			return runMember(cmd.Context(), p, serve, member, nil /* embedded */)
 		}
+
 		logger, err := serve.log.Logger()
 		if err != nil {
 			return err
@@ -103,28 +110,38 @@ type memberFlags struct {
 func (m *memberFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&m.nodeID, "node-id", "", "member name (default: host name)")
-	flags.StringVar(&m.advertiseHost, "advertise-host", "", "host name that other members use to reach this server")
+	flags.StringVar(&m.advertiseHost, "advertise-host", "",
+		"host name that other members use to reach this server")
+
 	flags.StringSliceVar(&m.join, "join", nil,
 		"API addresses of some or all members, host[:port],…; a DNS name expands to all its addresses")
-	flags.IntVar(&m.bootstrapExpect, "bootstrap-expect", 0, "total number of servers that bootstrap a new cluster if --join finds none")
-	flags.IntVar(&m.maxVoters, "max-voters", 5, "number of voters up to which standbys are promoted automatically")
+	flags.IntVar(&m.bootstrapExpect, "bootstrap-expect", 0,
+		"total number of servers that bootstrap a new cluster if --join finds none")
+	flags.IntVar(&m.maxVoters, "max-voters", 5,
+		"number of voters up to which standbys are promoted automatically")
+
 	flags.Uint32Var(&m.maxFeatureLevel, "max-feature-level", 0,
 		"keep the cluster's feature level from rising above this, so that an upgrade can be rolled back; 0 is no limit")
+
 	flags.BoolVar(&m.leaveOnStop, "leave-on-stop", false, "leave the cluster on SIGTERM")
 	flags.StringVar(&m.statefulSet, "statefulset", "",
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
 	flags.String("statefulset-revision", "", "deprecated; has no effect")
-	flags.DurationVar(&m.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while reporting not ready")
+
+	flags.DurationVar(&m.shutdownDelay, "shutdown-delay", 0,
+		"time to keep serving after SIGTERM while reporting not ready")
 	flags.StringVar(&m.raftProfile, "raft-profile", "default",
 		"timeouts, the same on all members: 'default', 'fast' to fail over sooner, or 'slow' for overloaded hosts and disks that stall")
-	cli.Settings(flags, "node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop", "statefulset",
-		"statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
+
+	cli.Settings(flags,
+		"node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop",
+		"statefulset", "statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
 }
 
 // raft returns the Raft timeouts of the selected profile, which complete has validated.
 func (m *memberFlags) raft() raftfsm.RaftConfig {
-	c, _ := server.RaftProfile(m.raftProfile)
-	return c
+	config, _ := server.RaftProfile(m.raftProfile)
+	return config
 }
 
 // maxBootstrapExpect is the maximum number of servers that can bootstrap a cluster. All of them
@@ -138,21 +155,27 @@ func (m *memberFlags) complete() error {
 	_, validProfile := server.RaftProfile(m.raftProfile)
 	switch {
 	case m.bootstrapExpect < 0 || m.bootstrapExpect > maxBootstrapExpect:
-		return cli.Usagef("--bootstrap-expect %d: want 0 to %d", m.bootstrapExpect, maxBootstrapExpect)
+		return cli.Usagef("--bootstrap-expect %d: want 0 to %d",
+			m.bootstrapExpect, maxBootstrapExpect)
 	case m.bootstrapExpect > 1 && len(m.join) == 0:
-		return cli.Usagef("--bootstrap-expect %d requires --join with the addresses of the other servers", m.bootstrapExpect)
+		return cli.Usagef(
+			"--bootstrap-expect %d requires --join with the addresses of the other servers",
+			m.bootstrapExpect)
 	case m.maxVoters < 1:
 		return cli.Usagef("--max-voters %d: want at least 1", m.maxVoters)
 	case m.maxFeatureLevel != 0 && m.maxFeatureLevel < task.LevelFeatures:
-		return cli.Usagef("--max-feature-level %d: want at least %d, or 0 for no limit", m.maxFeatureLevel, task.LevelFeatures)
+		return cli.Usagef("--max-feature-level %d: want at least %d, or 0 for no limit",
+			m.maxFeatureLevel, task.LevelFeatures)
 	case m.shutdownDelay < 0:
 		return cli.Usagef("--shutdown-delay %s: want 0 or more", m.shutdownDelay)
 	case !validProfile:
 		return cli.Usagef("--raft-profile %q: want default, fast or slow", m.raftProfile)
 	}
+
 	if err := cli.CheckAddrs("join", m.join); err != nil {
 		return err
 	}
+
 	if m.nodeID == "" {
 		host, err := os.Hostname()
 		if err != nil {
@@ -161,8 +184,11 @@ func (m *memberFlags) complete() error {
 		m.nodeID = host
 	}
 	if !nodeID.MatchString(m.nodeID) {
-		return cli.Usagef("--node-id %q: want up to 64 letters, digits, '.', '_' and '-', beginning with a letter or digit", m.nodeID)
+		return cli.Usagef(
+			"--node-id %q: want up to 64 letters, digits, '.', '_' and '-', beginning with a letter or digit",
+			m.nodeID)
 	}
+
 	if m.statefulSet != "" {
 		set, err := statefulset.Find(m.statefulSet, os.Getenv)
 		if err != nil {
@@ -179,7 +205,8 @@ func (m *memberFlags) explainNodeID(dataDir string, err error) error {
 		return err
 	}
 	if id, ok, _ := store.LoadIdentity(dataDir); ok && id.NodeID != m.nodeID {
-		return fmt.Errorf("%w: if this is the same server under a new host name, set --node-id %s (in a configuration file, node-id: %[2]s)",
+		return fmt.Errorf(
+			"%w: if this is the same server under a new host name, set --node-id %s (in a configuration file, node-id: %[2]s)",
 			err, id.NodeID)
 	}
 	return err
@@ -194,8 +221,9 @@ func (m *memberFlags) checkCanStart(dataDir string) error {
 	}
 	begun, err := cli.HasBegun(dataDir)
 	if err == nil && !begun {
-		return cli.Exitf(cli.ExitRefused, "no state in data directory %s: form a new cluster with --bootstrap-expect 1, "+
-			"or join one with --join", dataDir)
+		return cli.Exitf(cli.ExitRefused,
+			"no state in data directory %s: form a new cluster with --bootstrap-expect 1, or join one with --join",
+			dataDir)
 	}
 	return err
 }

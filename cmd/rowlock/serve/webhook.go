@@ -19,35 +19,53 @@ import (
 const batchOutage = 15 * time.Second
 
 // addCredentialFlags registers the flags for the files that authenticate some requests.
-func addCredentialFlags(flags *pflag.FlagSet, c *outbound.Credentials, prefix, requests string) {
+func addCredentialFlags(
+	flags *pflag.FlagSet, credentials *outbound.Credentials, prefix, requests string,
+) {
 	add := func(value *string, name, usage string) {
 		flags.StringVar(value, prefix+name, "", usage)
 		cli.Settings(flags, prefix+name)
 	}
-	add(&c.SecretFile, "-secret-file", "file with Standard Webhooks secrets, one per line, that sign "+requests)
-	add(&c.HeaderFile, "-header-file", "file with headers for "+requests+", one 'Name: value' per line")
-	add(&c.CA, "-ca-file", "PEM file with the CAs to trust for "+requests+" (default: the system's)")
-	add(&c.Cert, "-client-cert", "PEM file with a client certificate for "+requests)
-	add(&c.Key, "-client-key", "PEM file with the key of --"+prefix+"-client-cert")
+
+	add(&credentials.SecretFile, "-secret-file",
+		"file with Standard Webhooks secrets, one per line, that sign "+requests)
+	add(&credentials.HeaderFile, "-header-file",
+		"file with headers for "+requests+", one 'Name: value' per line")
+	add(&credentials.CA, "-ca-file",
+		"PEM file with the CAs to trust for "+requests+" (default: the system's)")
+	add(&credentials.Cert, "-client-cert",
+		"PEM file with a client certificate for "+requests)
+	add(&credentials.Key, "-client-key",
+		"PEM file with the key of --"+prefix+"-client-cert")
 }
 
 // httpHandler returns the handler for --http, or nil if that is not set.
 func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
-	c := f.credentials
+	credentials := f.credentials
 	if f.url == "" {
-		if c != (outbound.Credentials{}) {
-			return nil, cli.Usagef("--http-secret-file, --http-header-file, --http-ca-file and --http-client-cert require --http")
+		if credentials != (outbound.Credentials{}) {
+			return nil, cli.Usagef(
+				"--http-secret-file, --http-header-file, --http-ca-file and --http-client-cert require --http")
 		}
 		if f.holdKey {
 			return nil, cli.Usagef("--http-hold-key requires --http")
 		}
 		return nil, nil
 	}
+
 	config := webhook.Config{
-		URL: f.url, Snooze: f.snooze, Patience: f.busyFor, Timeout: unlimited, HoldKey: f.holdKey,
-		SecretFile: c.SecretFile, HeaderFile: c.HeaderFile, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
-		// Probes would use up --max-tasks.
-		PauseWorker: f.maxTasks == 0,
+		URL:         f.url,
+		Snooze:      f.snooze,
+		Patience:    f.busyFor,
+		Timeout:     unlimited,
+		HoldKey:     f.holdKey,
+		PauseWorker: f.maxTasks == 0, // Probes would use up --max-tasks.
+
+		SecretFile: credentials.SecretFile,
+		HeaderFile: credentials.HeaderFile,
+		CAFile:     credentials.CA,
+		CertFile:   credentials.Cert,
+		KeyFile:    credentials.Key,
 	}
 	for _, text := range f.busyStatus {
 		code, err := strconv.Atoi(strings.TrimSpace(text))
@@ -59,6 +77,7 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	if f.untilEmpty {
 		config.MaxOutage = batchOutage
 	}
+
 	handler, err := webhook.Handler(config)
 	if err != nil {
 		return nil, cli.Usagef("--http: %s", strings.TrimPrefix(err.Error(), "webhook: "))
@@ -83,12 +102,16 @@ func (a *alertFlags) add(flags *pflag.FlagSet) {
 }
 
 func (a *alertFlags) check() error {
-	switch hasFiles := a.Files != (outbound.Credentials{}); {
+	hasFiles := a.Files != (outbound.Credentials{})
+	switch {
 	case hasFiles && len(a.URLs) == 0:
-		return cli.Usagef("--alert-urls is required: the webhooks that may receive the credentials, such as https://ops.example.com/hooks")
+		return cli.Usagef(
+			"--alert-urls is required: the webhooks that may receive the credentials, such as https://ops.example.com/hooks")
 	case !hasFiles && len(a.URLs) > 0:
-		return cli.Usagef("--alert-urls requires --alert-secret-file, --alert-header-file, --alert-ca-file or --alert-client-cert")
+		return cli.Usagef(
+			"--alert-urls requires --alert-secret-file, --alert-header-file, --alert-ca-file or --alert-client-cert")
 	}
+
 	if err := a.CheckURLs(); err != nil {
 		return cli.Usagef("--alert-urls: %v", err)
 	}

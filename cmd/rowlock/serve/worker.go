@@ -28,6 +28,10 @@ import (
 	"github.com/rowlock/rowlock/worker/exec"
 )
 
+// 'rowlock worker' runs the SDK's worker with one handler for all its tasks. The handler either
+// runs a program (package worker/exec) or calls a URL (webhook.go). A server's embedded worker is
+// configured by the same type, workerFlags, but has fewer flags.
+
 // WorkerCommand returns the 'rowlock worker' command.
 func WorkerCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -82,104 +86,154 @@ second.`,
   rowlock worker --queues nightly --until-empty --exec ./handle`,
 		Args: cli.Args(0, 0),
 	}
-	connect, log := p.ClientFlags(cmd.Flags()), p.LogFlags(cmd)
-	connect.PayloadKeys(cmd.Flags())
-	var flags workerFlags
-	flags.add(cmd.Flags())
-	cmd.Flags().StringSliceVar(&flags.queues, "queues", nil, "queue names or patterns such as 'tenant-*', as Q[=WEIGHT],…")
-	cmd.Flags().StringSliceVar(&flags.maxRunning, "max-running", nil,
-		"concurrency limit for each matching queue, as Q=N,… (default: up to --concurrency)")
-	cmd.Flags().BoolVar(&flags.untilEmpty, "until-empty", false,
-		"exit when no eligible task is pending, ignoring delayed tasks and retries")
-	cmd.Flags().IntVar(&flags.maxTasks, "max-tasks", 0, "exit after running this many tasks (default: never)")
-	cmd.Flags().BoolVar(&flags.crontab, "crontab", false, "run the commands of imported crontabs; any client that can enqueue can then run any command")
-	cmd.Flags().BoolVar(&flags.awaitHTTP, "await-http", false, "lease no task until the --http endpoint accepts connections")
-	metricsAddr := cmd.Flags().String("metrics-addr", "",
-		"listen address for /metrics, /healthz and /readyz, such as 127.0.0.1:7303 (default: disabled)")
-	endpoint := cmd.Flags().String("otlp-endpoint", "",
-		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: OTEL_EXPORTER_OTLP_ENDPOINT)")
-	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "crontab", "await-http", "metrics-addr", "otlp-endpoint")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		logger, err := log.Logger()
-		if err != nil {
-			return err
-		}
-		if err := flags.completeCrontab(cmd.Flags()); err != nil {
-			return err
-		}
-		if len(flags.queues) == 0 {
-			return cli.Usagef("--queues is required: the queues to serve")
-		}
-		clientConfig, err := connect.Config()
-		if err != nil {
-			return err
-		}
-		if flags.env, err = connect.WorkerEnv(); err != nil {
-			return err
-		}
-		config, handler, err := flags.config(logger)
-		if err != nil {
-			return err
-		}
-		if handler == nil {
-			return cli.Usagef("--exec or --http is required, or --crontab for imported commands")
-		}
-		if err := flags.checkKeys(clientConfig.Codec); err != nil {
-			return err
-		}
-		clientConfig.Logger = logger
-		export, err := listenForMetrics(cmd.Context(), *metricsAddr)
-		if err != nil {
-			return err
-		}
-		handler, flush, err := traced(cmd.Context(), p, *endpoint, handler, logger)
-		if err != nil {
-			return err
-		}
-		defer flush()
-		defer catchSignals()()
-		defer exec.ReapOrphans(0)()
-		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // Shut down gracefully if the terminal is closed.
-		defer stop()
-		if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil && !awaitHTTP(ctx, target, logger) {
-			return export.close()
-		}
-		return runWorker(ctx, clientConfig, config, workerKinds{flags.kinds, flags.onFailure}, handler, export)
-	}
+
+	run := workerRun{p: p, connect: p.ClientFlags(cmd.Flags()), log: p.LogFlags(cmd)}
+	run.connect.PayloadKeys(cmd.Flags())
+	run.flags.add(cmd.Flags())
+	run.addStandalone(cmd.Flags())
+	cmd.RunE = run.runE
 	return cmd
 }
 
+// workerRun implements 'rowlock worker'.
+type workerRun struct {
+	p       *cli.Program
+	connect *cli.ClientFlags
+	log     *cli.LogFlags
+
+	flags        workerFlags
+	metricsAddr  string
+	otlpEndpoint string
+}
+
+// addStandalone registers the flags of 'rowlock worker' that workerFlags.add does not.
+func (r *workerRun) addStandalone(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&r.flags.queues, "queues", nil,
+		"queue names or patterns such as 'tenant-*', as Q[=WEIGHT],…")
+	flags.StringSliceVar(&r.flags.maxRunning, "max-running", nil,
+		"concurrency limit for each matching queue, as Q=N,… (default: up to --concurrency)")
+	flags.BoolVar(&r.flags.untilEmpty, "until-empty", false,
+		"exit when no eligible task is pending, ignoring delayed tasks and retries")
+	flags.IntVar(&r.flags.maxTasks, "max-tasks", 0,
+		"exit after running this many tasks (default: never)")
+	flags.BoolVar(&r.flags.crontab, "crontab", false,
+		"run the commands of imported crontabs; any client that can enqueue can then run any command")
+	flags.BoolVar(&r.flags.awaitHTTP, "await-http", false,
+		"lease no task until the --http endpoint accepts connections")
+
+	flags.StringVar(&r.metricsAddr, "metrics-addr", "",
+		"listen address for /metrics, /healthz and /readyz, such as 127.0.0.1:7303 (default: disabled)")
+	flags.StringVar(&r.otlpEndpoint, "otlp-endpoint", "",
+		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: OTEL_EXPORTER_OTLP_ENDPOINT)")
+
+	cli.Settings(flags,
+		"queues", "max-running", "until-empty", "max-tasks", "crontab", "await-http",
+		"metrics-addr", "otlp-endpoint")
+}
+
+// runE validates the flags, and runs the worker.
+func (r *workerRun) runE(cmd *cobra.Command, _ []string) error {
+	flags := &r.flags
+	logger, err := r.log.Logger()
+	if err != nil {
+		return err
+	}
+	if err := flags.completeCrontab(cmd.Flags()); err != nil {
+		return err
+	}
+	if len(flags.queues) == 0 {
+		return cli.Usagef("--queues is required: the queues to serve")
+	}
+
+	clientConfig, err := r.connect.Config()
+	if err != nil {
+		return err
+	}
+	if flags.env, err = r.connect.WorkerEnv(); err != nil {
+		return err
+	}
+	config, handler, err := flags.config(logger)
+	if err != nil {
+		return err
+	}
+	if handler == nil {
+		return cli.Usagef("--exec or --http is required, or --crontab for imported commands")
+	}
+	if err := flags.checkKeys(clientConfig.Codec); err != nil {
+		return err
+	}
+	clientConfig.Logger = logger
+
+	export, err := listenForMetrics(cmd.Context(), r.metricsAddr)
+	if err != nil {
+		return err
+	}
+	handler, flush, err := traced(cmd.Context(), r.p, r.otlpEndpoint, handler, logger)
+	if err != nil {
+		return err
+	}
+	defer flush()
+	defer catchSignals()()
+	defer exec.ReapOrphans(0 /* patience */)()
+
+	// Shut down gracefully if the terminal is closed.
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
+	defer stop()
+
+	if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil {
+		accepting := awaitHTTP(ctx, target, logger)
+		if !accepting {
+			return export.close()
+		}
+	}
+	kinds := workerKinds{plain: flags.kinds, failure: flags.onFailure}
+	return runWorker(ctx, clientConfig, config, kinds, handler, export)
+}
+
 // runWorker runs a worker until ctx ends. export serves its metrics, and may be nil.
-func runWorker(ctx context.Context, clientConfig client.Config, config worker.Config, kinds workerKinds, handler worker.HandlerFunc, export *exporter) (err error) {
+func runWorker(
+	ctx context.Context, clientConfig client.Config, config worker.Config,
+	kinds workerKinds, handler worker.HandlerFunc, export *exporter,
+) (err error) {
 	c, err := client.New(clientConfig)
 	if err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "client: "))
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	w, err := worker.New(c, config)
 	if err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "worker: "))
 	}
 	kinds.register(w, handler)
+
 	stopExport, err := export.serve(w, config.Logger)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stopExport()) }()
+
+	// Log a line once the worker is ready. Run may return before that.
 	announce, stop := context.WithCancel(ctx)
 	announced := make(chan struct{})
 	go func() {
 		defer close(announced)
 		select {
 		case <-w.Ready():
-			config.Logger.Info("working", "worker", w.Name(), "addr", strings.Join(clientConfig.Addrs, ","),
-				"queues", strings.Join(slices.Sorted(maps.Keys(config.Queues)), ","), "concurrency", config.Concurrency)
+			queues := slices.Sorted(maps.Keys(config.Queues))
+			config.Logger.Info("working",
+				"worker", w.Name(),
+				"addr", strings.Join(clientConfig.Addrs, ","),
+				"queues", strings.Join(queues, ","),
+				"concurrency", config.Concurrency)
 		case <-announce.Done():
 		}
 	}()
+
 	err = w.Run(ctx)
 	stop()
 	<-announced
+
 	if errors.Is(err, worker.ErrDrained) {
 		config.Logger.Info("drained: the worker is exiting", "worker", w.Name(), "error", err)
 		return nil
@@ -190,11 +244,15 @@ func runWorker(ctx context.Context, clientConfig client.Config, config worker.Co
 // workerKinds are the kinds that a worker runs. Without any, it runs all tasks except failure tasks.
 type workerKinds struct{ plain, failure []string }
 
+// register registers handler once for each kind. A kind in both lists is a failure kind.
 func (k workerKinds) register(w *worker.Worker, handler worker.HandlerFunc) {
 	if len(k.plain)+len(k.failure) == 0 {
 		w.HandleFunc(worker.AnyKind, handler)
 	}
-	for _, kind := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(k.plain, k.failure)))) {
+
+	kinds := slices.Concat(k.plain, k.failure)
+	slices.Sort(kinds)
+	for _, kind := range slices.Compact(kinds) {
 		if slices.Contains(k.failure, kind) {
 			w.HandleFailureFunc(kind, handler)
 		} else {
@@ -205,38 +263,48 @@ func (k workerKinds) register(w *worker.Worker, handler worker.HandlerFunc) {
 
 // workerFlags configure a standalone worker or a server's embedded worker.
 type workerFlags struct {
+	// Which tasks the worker runs, and how many.
 	queues      []string
 	maxRunning  []string
-	untilEmpty  bool
-	refusePlain bool
-	sendOutput  bool
-	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
-	maxTasks    int
-	stepAsRun   bool
 	kinds       []string
 	onFailure   []string // the kinds of failure tasks
 	concurrency int
-	exec        string
-	crontab     bool
-	env         []string // added to the environment of exec
+	untilEmpty  bool
+	maxTasks    int
+
+	// How the worker describes itself to the servers.
+	pool   string
+	name   string
+	labels map[string]string
+
+	// The handler that runs a program.
+	exec       string
+	crontab    bool
+	env        []string // added to the environment of exec
+	sendOutput bool
+	stepAsRun  bool
+
+	// The handler that calls a URL.
 	url         string
 	awaitHTTP   bool
-	credentials outbound.Credentials // for url
+	credentials outbound.Credentials
 	busyStatus  []string
+	busyFor     time.Duration
 	holdKey     bool
-	pool        string
-	name        string
-	labels      map[string]string
+
+	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
+	refusePlain bool
 	grace       time.Duration
 	snooze      time.Duration
-	busyFor     time.Duration
 }
 
 func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.kinds, "kinds", nil, "run only these task kinds")
-	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil, "kinds of failure tasks to run; other tasks run only if --kinds names them")
+	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil,
+		"kinds of failure tasks to run; other tasks run only if --kinds names them")
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
+
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")
 	flags.StringSliceVar(&f.busyStatus, "http-busy-status", nil,
 		"with --http, status codes such as 404,502 to treat like 503: the task is sent again without using an attempt")
@@ -244,17 +312,29 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 		"with --http, a 429 holds the task's fair key for Retry-After, instead of slowing the whole worker down")
 	cli.Settings(flags, "http-busy-status", "http-hold-key")
 	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
-	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
-	flags.BoolVar(&f.stepAsRun, "step-as-run", false, "treat the deprecated 'rowlock step run' as 'rowlock step exec'")
-	flags.BoolVar(&f.sendOutput, "send-output", true, "send program stderr to the servers for 'rowlock task logs'")
+
+	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false,
+		"with --payload-keys, dead-letter tasks that have unencrypted payloads")
+	flags.BoolVar(&f.stepAsRun, "step-as-run", false,
+		"treat the deprecated 'rowlock step run' as 'rowlock step exec'")
+	flags.BoolVar(&f.sendOutput, "send-output", true,
+		"send program stderr to the servers for 'rowlock task logs'")
+
 	flags.StringVar(&f.pool, "pool", "", "worker pool that tasks can require")
-	flags.StringVar(&f.name, "name", "", "worker ID shown to operators (default: host name and process ID)")
+	flags.StringVar(&f.name, "name", "",
+		"worker ID shown to operators (default: host name and process ID)")
 	cli.PairsVar(flags, &f.labels, "labels", "worker labels that tasks can require, as key=value,…")
-	flags.DurationVar(&f.grace, "grace-period", 20*time.Second, "time allowed for running tasks to finish at shutdown")
-	flags.DurationVar(&f.snooze, "snooze", 30*time.Second, "default snooze time for exit code 75, or 429 and 503 without Retry-After")
-	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour, "with --http, task age after which 429 and 503 count as failed attempts")
-	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period",
-		"snooze", "busy-for", "step-as-run", "failure-kinds")
+
+	flags.DurationVar(&f.grace, "grace-period", 20*time.Second,
+		"time allowed for running tasks to finish at shutdown")
+	flags.DurationVar(&f.snooze, "snooze", 30*time.Second,
+		"default snooze time for exit code 75, or 429 and 503 without Retry-After")
+	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour,
+		"with --http, task age after which 429 and 503 count as failed attempts")
+
+	cli.Settings(flags,
+		"kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool",
+		"name", "labels", "grace-period", "snooze", "busy-for", "step-as-run", "failure-kinds")
 }
 
 const (
@@ -275,6 +355,7 @@ func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	if f.exec != "" || f.url != "" {
 		return cli.Usagef("--crontab cannot be combined with --exec or --http")
 	}
+
 	if len(f.queues) == 0 {
 		f.queues = []string{"cron"}
 	}
@@ -303,9 +384,17 @@ func (f *workerFlags) checkKeys(codec client.Codec) error {
 // --http is set.
 func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.HandlerFunc, error) {
 	config := worker.Config{
-		Concurrency: f.concurrency, Name: f.name, Pool: f.pool, Labels: f.labels, GracePeriod: f.grace,
-		UntilEmpty: f.untilEmpty, MaxTasks: f.maxTasks, RefusePlain: f.refusePlain, NoOutput: !f.sendOutput, Logger: logger,
-		StepAsRun: f.stepAsRun,
+		Concurrency: f.concurrency,
+		Name:        f.name,
+		Pool:        f.pool,
+		Labels:      f.labels,
+		GracePeriod: f.grace,
+		UntilEmpty:  f.untilEmpty,
+		MaxTasks:    f.maxTasks,
+		RefusePlain: f.refusePlain,
+		NoOutput:    !f.sendOutput,
+		Logger:      logger,
+		StepAsRun:   f.stepAsRun,
 	}
 	if config.Name == "" {
 		host, err := os.Hostname()
@@ -314,24 +403,14 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 		}
 		config.Name = fmt.Sprintf("%s-%d", host, os.Getpid())
 	}
-	if f.concurrency < 1 {
-		return config, nil, cli.Usagef("--concurrency %d: want at least 1", f.concurrency)
-	}
-	if f.maxTasks < 0 {
-		return config, nil, cli.Usagef("--max-tasks %d: want at least 1", f.maxTasks)
-	}
-	if f.grace < 0 {
-		return config, nil, cli.Usagef("--grace-period %s: want 0s or more", f.grace)
-	}
-	if f.snooze < time.Millisecond {
-		return config, nil, cli.Usagef("--snooze %s: want at least 1ms", f.snooze)
-	}
-	if f.busyFor <= 0 {
-		return config, nil, cli.Usagef("--busy-for %s: want more than 0s", f.busyFor)
+
+	if err := f.checkRanges(); err != nil {
+		return config, nil, err
 	}
 	if f.grace == 0 {
-		config.GracePeriod = -1
+		config.GracePeriod = -1 // zero would select the SDK's default
 	}
+
 	var err error
 	if config.Queues, err = parseQueues("--queues", f.queues, "weight"); err != nil {
 		return config, nil, err
@@ -341,9 +420,12 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	}
 	for name := range config.MaxRunning {
 		if config.Queues[name] == 0 {
-			return config, nil, cli.Usagef("--max-running %q is not in --queues: use the same queue name or pattern in both", name)
+			return config, nil, cli.Usagef(
+				"--max-running %q is not in --queues: use the same queue name or pattern in both",
+				name)
 		}
 	}
+
 	handler, err := f.httpHandler()
 	if err != nil {
 		return config, nil, err
@@ -352,7 +434,13 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 		if f.url != "" {
 			return config, nil, cli.Usagef("--exec and --http are mutually exclusive")
 		}
-		program := exec.Config{Command: f.exec, Crontab: f.crontab, Env: f.env, Snooze: f.snooze, Logger: config.Logger}
+		program := exec.Config{
+			Command: f.exec,
+			Crontab: f.crontab,
+			Env:     f.env,
+			Snooze:  f.snooze,
+			Logger:  config.Logger,
+		}
 		if handler, err = exec.Handler(program); err != nil {
 			return config, nil, cli.Usagef("--exec: %s", err)
 		}
@@ -360,28 +448,49 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	return config, handler, nil
 }
 
+// checkRanges validates the flags whose values are numbers or durations.
+func (f *workerFlags) checkRanges() error {
+	switch {
+	case f.concurrency < 1:
+		return cli.Usagef("--concurrency %d: want at least 1", f.concurrency)
+	case f.maxTasks < 0:
+		return cli.Usagef("--max-tasks %d: want at least 1", f.maxTasks)
+	case f.grace < 0:
+		return cli.Usagef("--grace-period %s: want 0s or more", f.grace)
+	case f.snooze < time.Millisecond:
+		return cli.Usagef("--snooze %s: want at least 1ms", f.snooze)
+	case f.busyFor <= 0:
+		return cli.Usagef("--busy-for %s: want more than 0s", f.busyFor)
+	}
+	return nil
+}
+
 // parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern. If optional
 // is not empty, it is the term for N in errors, and N can be omitted and defaults to 1.
 func parseQueues(flag string, queues []string, optional string) (map[string]int, error) {
 	numbers := map[string]int{}
-	for _, q := range queues {
-		name, text, given := strings.Cut(q, "=")
+	for _, value := range queues {
+		name, text, given := strings.Cut(value, "=")
 		name, text = input.Trim(name), input.Trim(text)
-		n := 1
+		number := 1
 		if given || optional == "" {
 			var err error
-			if n, err = strconv.Atoi(text); err != nil || n < 1 {
-				return nil, cli.Usagef("%s %q: want a %s of at least 1, such as %s=3", flag, q, cmp.Or(optional, "number"), name)
+			if number, err = strconv.Atoi(text); err != nil || number < 1 {
+				return nil, cli.Usagef("%s %q: want a %s of at least 1, such as %s=3",
+					flag, value, cmp.Or(optional, "number"), name)
 			}
 		}
+
 		if !taskfile.QueueName(strings.ReplaceAll(name, "*", "x")) {
-			return nil, cli.Usagef("%s %q: a queue name is up to 128 letters, digits, '.', '_' and '-', "+
-				"beginning with a letter or digit; in a pattern, '*' matches any characters", flag, q)
+			return nil, cli.Usagef(
+				"%s %q: a queue name is up to 128 letters, digits, '.', '_' and '-', "+
+					"beginning with a letter or digit; in a pattern, '*' matches any characters",
+				flag, value)
 		}
 		if _, twice := numbers[name]; twice {
 			return nil, cli.Usagef("%s names %q twice", flag, name)
 		}
-		numbers[name] = n
+		numbers[name] = number
 	}
 	return numbers, nil
 }
