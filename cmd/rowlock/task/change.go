@@ -19,6 +19,10 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// This file has 'task cancel', 'task retry' and 'task delete'. Each has two forms. With task IDs,
+// the command sends the requests itself, and prints a result for each task (bulk.go). With flags
+// that select tasks, it starts a bulk operation on the servers (package operation).
+
 // taskChange implements a command that changes either the tasks given by ID or all tasks that its
 // flags select.
 type taskChange struct {
@@ -33,10 +37,12 @@ type taskChange struct {
 // add registers the selection and operation flags.
 func (t *taskChange) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&t.where, "where", "", `filter expression, such as 'error.contains("timeout")'; see `+manual.Filters)
+	flags.StringVar(&t.where, "where", "",
+		`filter expression, such as 'error.contains("timeout")'; see `+manual.Filters)
 	flags.StringVar(&t.queue, "queue", "", "select tasks in this queue")
 	flags.StringVar(&t.kind, "kind", "", "filter by task kind")
-	flags.StringSliceVar(&t.states, "state", nil, "filter by state: "+strings.Join(t.eligibleStates(), ", "))
+	flags.StringSliceVar(&t.states, "state", nil,
+		"filter by state: "+strings.Join(t.eligibleStates(), ", "))
 	flags.BoolVar(&t.all, "all", false, "select tasks in all queues")
 	t.Runner.Add(cmd)
 }
@@ -52,22 +58,32 @@ func (t *taskChange) eligibleStates() []string {
 	return []string{"scheduled", "blocked", "pending", "dead_letter", "completed", "cancelled"}
 }
 
+// selects reports whether any of the flags that select tasks is set.
 func (t *taskChange) selects() bool {
 	return t.all || t.queue != "" || t.kind != "" || t.where != "" || len(t.states) > 0
 }
 
 // runE returns the command's RunE function. It calls direct if tasks are given by ID, and starts a
 // bulk operation otherwise.
-func (t *taskChange) runE(connect *cli.ClientFlags, out *cli.Output, direct func(ctx context.Context, c *cli.Connection, ids []string) error) func(*cobra.Command, []string) error {
+func (t *taskChange) runE(
+	connect *cli.ClientFlags, out *cli.Output,
+	direct func(ctx context.Context, c *cli.Connection, ids []string) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) == 0 && !t.selects():
-			return cli.Usagef("specify task IDs, or select tasks with --where, --queue, --state or --all")
+			return cli.Usagef(
+				"specify task IDs, or select tasks with --where, --queue, --state or --all")
 		case len(args) == 0:
-			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return t.change(ctx, cmd, c, out) })
+			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+				return t.change(ctx, cmd, c, out)
+			})
 		case t.selects():
-			return cli.Usagef("unexpected argument %q: use either IDs or a selection with --where, --queue, --state or --all", args[0])
+			return cli.Usagef(
+				"unexpected argument %q: use either IDs or a selection with --where, --queue, --state or --all",
+				args[0])
 		}
+
 		if err := t.OnlyIDs(cmd); err != nil {
 			return err
 		}
@@ -82,30 +98,36 @@ func (t *taskChange) runE(connect *cli.ClientFlags, out *cli.Output, direct func
 	}
 }
 
-func (t *taskChange) change(ctx context.Context, cmd *cobra.Command, c *cli.Connection, out *cli.Output) error {
+// change runs a bulk operation on the tasks that the flags select.
+func (t *taskChange) change(
+	ctx context.Context, cmd *cobra.Command, c *cli.Connection, out *cli.Output,
+) error {
 	states, err := cli.ParseStates(t.states)
 	if err != nil {
 		return err
 	}
-	sel := client.Selection{Queue: t.queue, Kind: t.kind, Where: t.where}
-	for _, st := range states {
-		sel.States = append(sel.States, client.State(st.String()))
+	selection := client.Selection{Queue: t.queue, Kind: t.kind, Where: t.where}
+	for _, state := range states {
+		selection.States = append(selection.States, client.State(state.String()))
 	}
-	in := " in all queues"
+
+	scope := " in all queues"
 	if t.queue != "" {
-		in = " in queue " + t.queue
+		scope = " in queue " + t.queue
 	}
 	if t.where != "" || t.kind != "" || len(t.states) > 0 {
-		in += " that match"
+		scope += " that match"
 	}
-	if t.Action == client.RetryAction { // Use a filter, because an older server would ignore failed_only.
+
+	// Use a filter, because an older server would ignore failed_only.
+	if t.Action == client.RetryAction {
 		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 		if err != nil {
 			return err
 		}
-		sel.Where = filter.FailedOnlyAt(status.GetFeatureLevel(), t.where, len(t.states) > 0)
+		selection.Where = filter.FailedOnlyAt(status.GetFeatureLevel(), t.where, len(t.states) > 0)
 	}
-	return t.Run(ctx, cmd, c, out, sel, in)
+	return t.Run(ctx, cmd, c, out, selection, scope)
 }
 
 func cancelCommand(p *cli.Program) *cobra.Command {
@@ -130,37 +152,46 @@ A second --grace can only shorten the period. Without --grace, a compensation is
   rowlock task list --queue mail -o json | jq -r .[].id | rowlock task cancel -`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	change := &taskChange{Runner: operation.Runner{
-		Program: p, Confirm: p.YesFlag(cmd), Action: client.CancelAction, Verb: "cancel", Done: "cancelled", Noun: "task", Destroys: true,
+		Program:  p,
+		Confirm:  p.YesFlag(cmd),
+		Action:   client.CancelAction,
+		Verb:     "cancel",
+		Done:     "cancelled",
+		Noun:     "task",
+		Destroys: true,
 	}}
 	change.add(cmd)
-	grace := cmd.Flags().Duration("grace", 0, "with IDs or --unique-key, give handlers this long to compensate")
+	grace := cmd.Flags().Duration("grace", 0,
+		"with IDs or --unique-key, give handlers this long to compensate")
 	var key keyFlags
 	key.addKey(cmd)
+
 	run := change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
-		if *grace == 0 {
-			return cancelTasks(c).run(ctx, out, ids)
-		}
-		err := cancelGracefully(c, *grace).run(ctx, out, ids)
-		if err == nil && out.People() {
-			reportCancellations(ctx, c, p.Stderr, ids)
-		}
-		return err
+		return cancelIDs(ctx, p, c, out, ids, *grace)
 	})
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *grace < 0:
 			return cli.Usagef("--grace %s: want 0 or more", *grace)
-		case cmd.Flags().Changed("unique-key"): // even if it is empty, because --queue alone selects the whole queue
-			key.queue, change.queue = change.queue, ""
+		case cmd.Flags().Changed("unique-key"):
+			// An empty key must get here too, because --queue alone selects the whole queue.
+			key.queue = change.queue
+			change.queue = ""
 			if change.selects() {
-				return cli.Usagef("--unique-key names one task, and cannot be combined with --where, --kind, --state or --all")
+				return cli.Usagef(
+					"--unique-key names one task, and cannot be combined with --where, --kind, --state or --all")
 			}
 			if err := cmp.Or(key.check(args), change.OnlyIDs(cmd)); err != nil {
 				return err
 			}
-			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return key.cancel(ctx, p, c, out, grace.Seconds()) })
+			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+				return key.cancel(ctx, p, c, out, grace.Seconds())
+			})
 		case *grace > 0 && len(args) == 0:
 			return cli.Usagef("--grace requires task IDs; for many tasks, use " +
 				"'rowlock task list --all -o json | jq -r .[].id | rowlock task cancel - --grace DURATION' with the list's filters")
@@ -170,24 +201,46 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 	return cmd
 }
 
+// cancelIDs cancels the given tasks, and prints the results. A grace of 0 cancels them at once.
+func cancelIDs(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	ids []string, grace time.Duration,
+) error {
+	if grace == 0 {
+		return cancelTasks(c).run(ctx, out, ids)
+	}
+	err := cancelGracefully(c, grace).run(ctx, out, ids)
+	if err == nil && out.People() {
+		reportCancellations(ctx, c, p.Stderr, ids)
+	}
+	return err
+}
+
 // cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to
 // compensate.
 func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
-	return bulk{done: "cancellation requested", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		if err := c.RequireFeatureLevel(ctx, stepRules, "--grace"); err != nil {
 			return nil, err
 		}
-		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, GraceSeconds: grace.Seconds(), RequestId: requestID})
+		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{
+			Ids:          ids,
+			GraceSeconds: grace.Seconds(),
+			RequestId:    requestID,
+		})
 		return resp.GetResults(), err
-	}}
+	}
+	return bulk{done: "cancellation requested", call: call}
 }
 
 // cancelTasks returns a bulk change that cancels tasks.
 func cancelTasks(c *cli.Connection) bulk {
-	return bulk{done: "cancelled", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: requestID})
+	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: requestID}
+		resp, err := c.TaskAPI.CancelTasks(ctx, req)
 		return resp.GetResults(), err
-	}}
+	}
+	return bulk{done: "cancelled", call: call}
 }
 
 func retryCommand(p *cli.Program) *cobra.Command {
@@ -227,58 +280,90 @@ and listed, except the named one, which must be sent again.`,
   rowlock task retry --queue mail --keep-dependencies`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	change := &taskChange{Runner: operation.Runner{
-		Program: p, Confirm: p.YesFlag(cmd), Action: client.RetryAction, Verb: "retry", Done: "retried", Noun: "task",
+		Program: p,
+		Confirm: p.YesFlag(cmd),
+		Action:  client.RetryAction,
+		Verb:    "retry",
+		Done:    "retried",
+		Noun:    "task",
 	}}
 	change.add(cmd)
+
 	var fix correction
 	fix.add(cmd.Flags())
-	fromStep := cmd.Flags().String("from-step", "", "with one ID, run this step and all later ones again")
-	onlyStep := cmd.Flags().String("only-step", "", "with one ID, run this step again and keep all others")
-	cmd.Flags().Lookup("queue").Usage = "select the tasks of this queue; with IDs, move the tasks to this queue"
+	fromStep := cmd.Flags().String("from-step", "",
+		"with one ID, run this step and all later ones again")
+	onlyStep := cmd.Flags().String("only-step", "",
+		"with one ID, run this step again and keep all others")
+	queueFlag := cmd.Flags().Lookup("queue")
+	queueFlag.Usage = "select the tasks of this queue; with IDs, move the tasks to this queue"
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		queue := ""
-		if len(args) > 0 && cmd.Flags().Changed("queue") { // With IDs, --queue is the destination.
-			queue, change.queue = change.queue, ""
-			if !taskfile.QueueName(queue) {
-				return cli.Usagef("--queue %q: a queue name is up to 128 letters, digits, '.', '_' and '-', "+
-					"beginning with a letter or digit", queue)
-			}
+		queue, err := change.takeDestination(cmd, args)
+		if err != nil {
+			return err
 		}
 		with, err := fix.value(p, cmd.Flags(), queue)
-		step := cmp.Or(*fromStep, *onlyStep)
-		err = cmp.Or(err, checkStepFlags(cmd, args, with != nil))
-		switch {
-		case err != nil:
+		if err := cmp.Or(err, checkStepFlags(cmd, args, with != nil)); err != nil {
 			return err
-		case with != nil && len(args) == 0:
-			return cli.Usagef("--payload, --priority and --timeout require task IDs; to correct many tasks, use 'rowlock dlq retry --edit'")
 		}
-		return change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
+		if with != nil && len(args) == 0 {
+			return cli.Usagef(
+				"--payload, --priority and --timeout require task IDs; to correct many tasks, use 'rowlock dlq retry --edit'")
+		}
+
+		step := cmp.Or(*fromStep, *onlyStep)
+		direct := func(ctx context.Context, c *cli.Connection, ids []string) error {
 			retry := retryTasks(c, change.KeepDependencies)
 			if with != nil {
 				retry = retryCorrected(c, with, change.KeepDependencies)
 			}
+
 			var notes strings.Builder
 			switch {
 			case step != "":
-				retry = noteReasons(c, retryStep(c, step, *onlyStep != "", &notes), &notes, "unique_key_lost")
+				retry = retryStep(c, step, *onlyStep != "", &notes)
+				retry = noteReasons(c, retry, &notes, "unique_key_lost")
 			case out.People():
-				retry = noteReasons(c, noteRepeatedSteps(c, retry, &notes), &notes, "unique_key_lost", "failure_stands")
+				retry = noteRepeatedSteps(c, retry, &notes)
+				retry = noteReasons(c, retry, &notes, "unique_key_lost", "failure_stands")
 			}
+
+			// The notes are collected during the retry, and printed after its results.
 			err := retry.run(ctx, out, ids)
 			if out.People() {
 				fmt.Fprint(p.Stderr, notes.String())
-			}
-			if err == nil && out.People() {
-				warnOfFailedDependents(ctx, c, p.Stderr, ids)
+				if err == nil {
+					warnOfFailedDependents(ctx, c, p.Stderr, ids)
+				}
 			}
 			return err
-		})(cmd, args)
+		}
+		return change.runE(connect, out, direct)(cmd, args)
 	}
 	return cmd
+}
+
+// takeDestination returns the queue to which a retry moves the tasks in args, or "" if there is
+// none. With IDs, --queue is that destination, so it is removed from the selection.
+func (t *taskChange) takeDestination(cmd *cobra.Command, args []string) (string, error) {
+	if len(args) == 0 || !cmd.Flags().Changed("queue") {
+		return "", nil
+	}
+
+	queue := t.queue
+	t.queue = ""
+	if !taskfile.QueueName(queue) {
+		return "", cli.Usagef(
+			"--queue %q: a queue name is up to 128 letters, digits, '.', '_' and '-', beginning with a letter or digit",
+			queue)
+	}
+	return queue, nil
 }
 
 // checkStepFlags validates --from-step and --only-step.
@@ -289,7 +374,8 @@ func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
 		case len(args) != 1 || args[0] == "-":
 			return cli.Usagef("--%s requires exactly one task ID", name)
 		case corrected:
-			return cli.Usagef("--%s cannot be combined with corrections: run 'rowlock task edit' first", name)
+			return cli.Usagef(
+				"--%s cannot be combined with corrections: run 'rowlock task edit' first", name)
 		case cmd.Flags().Changed("keep-dependencies"):
 			return cli.Usagef("--%s cannot be combined with --keep-dependencies", name)
 		}
@@ -299,10 +385,15 @@ func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
 
 // retryTasks returns a bulk change that retries tasks.
 func retryTasks(c *cli.Connection, keepDependencies bool) bulk {
-	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.TaskAPI.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: requestID, KeepDependencies: &keepDependencies})
+	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		resp, err := c.TaskAPI.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{
+			Ids:              ids,
+			RequestId:        requestID,
+			KeepDependencies: &keepDependencies,
+		})
 		return resp.GetResults(), err
-	}}
+	}
+	return bulk{done: "retried", call: call}
 }
 
 func deleteCommand(p *cli.Program) *cobra.Command {
@@ -321,25 +412,38 @@ The data of a deleted task stays on disk and in new backups until 'rowlock vacuu
   rowlock task delete --state completed --where 'labels.customer == "42"' --yes`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	change := &taskChange{Runner: operation.Runner{
-		Program: p, Confirm: p.YesFlag(cmd), Action: client.DeleteAction, Verb: "delete", Done: "deleted", Noun: "task", Destroys: true,
+		Program:  p,
+		Confirm:  p.YesFlag(cmd),
+		Action:   client.DeleteAction,
+		Verb:     "delete",
+		Done:     "deleted",
+		Noun:     "task",
+		Destroys: true,
 	}}
 	change.add(cmd)
-	cmd.RunE = change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
-		if err := change.Confirm.Ask(true, "delete %s permanently", render.Count(len(ids), "task")); err != nil {
+
+	direct := func(ctx context.Context, c *cli.Connection, ids []string) error {
+		count := render.Count(len(ids), "task")
+		if err := change.Confirm.Ask(true /* destroys */, "delete %s permanently", count); err != nil {
 			return err
 		}
 		return deleteTasks(c, rowlockv1.Task_unspecified).run(ctx, out, ids)
-	})
+	}
+	cmd.RunE = change.runE(connect, out, direct)
 	return cmd
 }
 
 // deleteTasks returns a bulk change that deletes tasks. If only is specified, tasks in any other
 // state are not deleted.
 func deleteTasks(c *cli.Connection, only rowlockv1.Task_State) bulk {
-	return bulk{done: "deleted", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.TaskAPI.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only})
+	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only}
+		resp, err := c.TaskAPI.DeleteTasks(ctx, req)
 		return resp.GetResults(), err
-	}}
+	}
+	return bulk{done: "deleted", call: call}
 }

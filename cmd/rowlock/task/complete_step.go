@@ -40,41 +40,59 @@ A dead letter is retried, unless another of its steps has failed too. Complete t
   rowlock task complete-step 000000000001A notify --result null`,
 		Args: cli.Args(2, 2),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	result := cmd.Flags().String("result", "", "the step's result: JSON, @file, or - for stdin (required)")
+	result := cmd.Flags().String("result", "",
+		"the step's result: JSON, @file, or - for stdin (required)")
 	raw := cmd.Flags().Bool("raw", false, "do not validate --result as JSON")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		request := &rowlockv1.CompleteStepRequest{Name: args[1], RequestId: cli.NewRequestID()}
 		if request.TaskId, err = cli.TaskID(args[0]); err != nil {
 			return err
 		}
-		if !cmd.Flags().Changed("result") || *result == "" && !*raw {
-			return cli.Usagef("--result is required; for a step that returns nothing, pass --result null")
+		missing := !cmd.Flags().Changed("result") || (*result == "" && !*raw)
+		if missing {
+			return cli.Usagef(
+				"--result is required; for a step that returns nothing, pass --result null")
 		}
 		if request.Result, err = cli.ReadPayload(p, *result, *raw); err != nil {
 			return cli.Usagef("%s", strings.Replace(err.Error(), "--payload", "--result", 1))
 		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return completeStep(ctx, p, c, out, request) })
+
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			return completeStep(ctx, p, c, out, request)
+		})
 	}
 	return cmd
 }
 
-func completeStep(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, request *rowlockv1.CompleteStepRequest) error {
+// completeStep sends the request, and prints the state that the task then has.
+func completeStep(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	request *rowlockv1.CompleteStepRequest,
+) error {
 	if err := c.RequireFeatureLevel(ctx, stepRepairs, "completing a step"); err != nil {
 		return err
 	}
+
 	id, name := request.GetTaskId(), request.GetName()
 	response, err := c.StepAPI.CompleteStep(ctx, request)
 	if err != nil {
 		return cli.AboutTask(id, err)
 	}
+
 	if !out.People() {
-		return out.Print(completedStep{TaskID: id, Step: name, State: response.GetState().String()}, nil)
+		completed := completedStep{TaskID: id, Step: name, State: response.GetState().String()}
+		return out.Print(completed, nil /* table */)
 	}
 	next := fmt.Sprintf("The task is %s.", response.GetState())
 	if response.GetState() == rowlockv1.Task_dead_letter {
-		next = fmt.Sprintf("The task is still a dead letter, because another step has failed: see 'rowlock task steps %s'.", id)
+		next = fmt.Sprintf(
+			"The task is still a dead letter, because another step has failed: see 'rowlock task steps %s'.",
+			id)
 	}
 	_, err = fmt.Fprintf(p.Stdout, "Completed step %q of task %s. %s\n", name, id, next)
 	return err

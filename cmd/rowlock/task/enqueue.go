@@ -60,7 +60,9 @@ command with the same --request-id and the unchanged file. The command fails if 
   rowlock enqueue index --unique-key page-7 --unique-mode debounce --delay 10s --debounce-max 5m`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var call cli.CallFlags
 	var task cli.TaskFlags
@@ -68,17 +70,11 @@ command with the same --request-id and the unchanged file. The command fails if 
 	call.Add(cmd.Flags())
 	var csv tableFlags
 	csv.add(cmd.Flags())
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		queue := ""
-		if len(args) > 0 {
-			queue = args[0]
-		}
-		if len(args) == 2 && strings.HasPrefix(args[0], "{") && taskfile.QueueName(args[1]) {
-			return cli.Usagef("pass the queue as the argument and the payload with --payload: "+
-				"rowlock enqueue %s --payload '%s'", args[1], args[0])
-		}
-		if len(args) > 1 {
-			return cli.Usagef("unexpected argument %q: pass the payload with --payload", args[1])
+		queue, err := queueArg(args)
+		if err != nil {
+			return err
 		}
 		if err := call.Check(); err != nil {
 			return err
@@ -86,6 +82,7 @@ command with the same --request-id and the unchanged file. The command fails if 
 		if call.FromFile != "" {
 			return enqueueFile(p, cmd, connect, out, &call, &task, &csv, queue)
 		}
+
 		if name := csv.given(cmd.Flags()); name != "" {
 			return cli.Usagef("--%s requires --from-file", name)
 		}
@@ -99,6 +96,7 @@ command with the same --request-id and the unchanged file. The command fails if 
 		if newTask.GetTraceContext() == "" { // Continue the trace of the task that runs this command.
 			newTask.TraceContext = p.TraceParent()
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if !cmd.Flags().Changed("payload") {
 				defer p.TellUnread("the task has no payload: use --payload - to read it")
@@ -109,42 +107,70 @@ command with the same --request-id and the unchanged file. The command fails if 
 	return cmd
 }
 
+// queueArg returns the queue that the arguments of 'rowlock enqueue' name, or "" if there are no
+// arguments. A further argument is probably a payload, so the errors say how to pass one.
+func queueArg(args []string) (string, error) {
+	switch {
+	case len(args) == 0:
+		return "", nil
+	case len(args) == 1:
+		return args[0], nil
+	case len(args) == 2 && strings.HasPrefix(args[0], "{") && taskfile.QueueName(args[1]):
+		return "", cli.Usagef(
+			"pass the queue as the argument and the payload with --payload: rowlock enqueue %s --payload '%s'",
+			args[1], args[0])
+	}
+	return "", cli.Usagef("unexpected argument %q: pass the payload with --payload", args[1])
+}
+
 // enqueueOne enqueues one task and prints its ID. With --wait, it also waits for the task to finish.
-func enqueueOne(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, call *cli.CallFlags, t *rowlockv1.NewTask) error {
-	resp, err := c.TaskAPI.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: call.RequestID})
+func enqueueOne(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	call *cli.CallFlags, task *rowlockv1.NewTask,
+) error {
+	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{task}, RequestId: call.RequestID}
+	resp, err := c.TaskAPI.Enqueue(ctx, req)
 	if err != nil {
 		return call.Unsure(err)
 	}
+
 	result := resp.GetResults()[0]
 	if status := result.GetError(); status.GetCode() != 0 {
 		return cli.Exitf(cli.ExitCode(status.GetCode()), "%s", refusal(result))
 	}
 	if !result.GetExisting() {
-		p.TellPast("at", t.GetRunAt(), "the task runs immediately")
+		p.TellPast("at", task.GetRunAt(), "the task runs immediately")
 	}
+
 	if result.GetExisting() && result.GetTaskId() == "" {
 		const hidden = "the unique key is in use by a task that this token may not see"
 		if call.Wait {
-			return cli.Exitf(cli.ExitRefused, "cannot wait: %s without the viewer role; no task was enqueued", hidden)
+			return cli.Exitf(cli.ExitRefused,
+				"cannot wait: %s without the viewer role; no task was enqueued", hidden)
 		}
 		if out.People() {
 			fmt.Fprintf(p.Stderr, "No task was enqueued: %s.\n", hidden)
 			return nil
 		}
 	}
+
+	// In a machine-readable format, --wait prints only the finished task.
 	if out.People() {
 		if _, err := fmt.Fprintln(p.Stdout, result.GetTaskId()); err != nil {
 			return err
 		}
 		switch {
-		case result.GetExisting() && t.GetUniqueMode() == rowlockv1.UniqueMode_debounce:
-			fmt.Fprintln(p.Stderr, "The task already existed: it was postponed and has the new payload.")
+		case result.GetExisting() && task.GetUniqueMode() == rowlockv1.UniqueMode_debounce:
+			fmt.Fprintln(p.Stderr,
+				"The task already existed: it was postponed and has the new payload.")
 		case result.GetExisting():
 			fmt.Fprintln(p.Stderr, "The unique key is in use by this existing task.")
 		}
 	} else if !call.Wait {
-		return out.Print(render.Enqueued{TaskID: result.GetTaskId(), Existing: result.GetExisting()}, nil)
+		enqueued := render.Enqueued{TaskID: result.GetTaskId(), Existing: result.GetExisting()}
+		return out.Print(enqueued, nil /* table */)
 	}
+
 	if call.Wait {
 		return awaitTask(ctx, p, c, out, result.GetTaskId(), call.WaitTimeout)
 	}
@@ -162,16 +188,22 @@ func refusal(result *rowlockv1.EnqueueResult) string {
 
 // awaitTask waits for a task to finish, and prints it. A timeout of 0 means no limit. It returns an
 // error unless the task completed.
-func awaitTask(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
+func awaitTask(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	id string, timeout time.Duration,
+) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
-	t, err := awaitEnd(waiting, p, c, out, id)
+	task, err := awaitEnd(waiting, p, c, out, id)
 	if err != nil {
 		code, text := cli.Explain(ctx, err)
 		if ctx.Err() == nil && waiting.Err() != nil {
-			code, text = cli.ExitFailed, fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
+			code = cli.ExitFailed
+			text = fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
 		}
-		return cli.Exitf(code, "%s; task %s was enqueued: wait for it with 'rowlock task wait %s'", text, id, id)
+		return cli.Exitf(code, "%s; task %s was enqueued: wait for it with 'rowlock task wait %s'",
+			text, id, id)
 	}
-	return errors.Join(printTask(p, out, t), failure(t))
+
+	return errors.Join(printTask(p, out, task), failure(task))
 }

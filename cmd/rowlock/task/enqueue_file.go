@@ -14,20 +14,29 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// 'rowlock enqueue --from-file' sends a file in several requests, so it can be interrupted halfway.
+// Each request's ID is derived from --request-id, and the same command therefore resumes without
+// duplicates: the servers replay the results of the requests that they have applied.
+// enqueue_resume.go checks that the file has not changed in between, and enqueue_table.go has the
+// flags for CSV and TSV.
+
 // enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any
 // task.
-func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, call *cli.CallFlags,
-	task *cli.TaskFlags, csv *tableFlags, queue string,
+func enqueueFile(
+	p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output,
+	call *cli.CallFlags, task *cli.TaskFlags, csv *tableFlags, queue string,
 ) (err error) {
 	defaults, err := fileDefaults(p, cmd, call, task)
 	if err != nil {
 		return err
 	}
+
 	file, err := taskfile.Open(call.FromFile, p.Stdin, queue)
 	if err != nil {
 		return cli.Usagef("--from-file: %s", err)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	file.Default(defaults)
 	if err := csv.configure(p, cmd.Flags(), file); err != nil {
 		return err
@@ -36,20 +45,30 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 	if err != nil {
 		return cli.Usagef("%s: %s%s; nothing was enqueued", call.FromFile, err, tableAdvice(err))
 	}
+
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-		sender := &fileSender{p: p, call: call, tasks: c.TaskAPI, total: total, summaries: file.Summaries()}
+		sender := &fileSender{
+			p:         p,
+			call:      call,
+			tasks:     c.TaskAPI,
+			total:     total,
+			summaries: file.Summaries(),
+		}
 		if cmd.Flags().Changed("request-id") {
 			if err := sender.verify(ctx); err != nil {
 				return err
 			}
 		}
+
 		sender.bar = p.Progress(int64(total), "enqueued", "tasks")
 		sender.out = cli.NewList(out, sender.table)
-		err := file.Batches(func(b taskfile.Batch) error { return sender.send(ctx, b) })
+		err := file.Batches(func(batch taskfile.Batch) error { return sender.send(ctx, batch) })
 		sender.bar.Stop()
-		if closing := sender.out.Close("No tasks."); err == nil {
-			err = closing
+		closeErr := sender.out.Close("No tasks.")
+		if err == nil {
+			err = closeErr
 		}
+
 		p.TellPast("at", defaults.GetRunAt(), "the tasks run immediately")
 		return sender.outcome(err)
 	})
@@ -57,16 +76,23 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 
 // fileDefaults returns the task flags as defaults for the tasks in the file, or nil if no task flag
 // is set.
-func fileDefaults(p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task *cli.TaskFlags) (*rowlockv1.NewTask, error) {
+func fileDefaults(
+	p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task *cli.TaskFlags,
+) (*rowlockv1.NewTask, error) {
 	described := false
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(cli.TaskFlags).Add(all)
-	all.VisitAll(func(flag *pflag.Flag) { described = described || cmd.Flags().Changed(flag.Name) })
+	all.VisitAll(func(flag *pflag.Flag) {
+		described = described || cmd.Flags().Changed(flag.Name)
+	})
 	if !described {
 		return nil, nil
 	}
-	if payload := cmd.Flags().Lookup("payload"); call.FromFile == "-" && payload.Value.String() == "-" {
-		return nil, cli.Usagef("--from-file - and --payload - both read stdin: use a file for one of them")
+
+	payload := cmd.Flags().Lookup("payload")
+	if call.FromFile == "-" && payload.Value.String() == "-" {
+		return nil, cli.Usagef(
+			"--from-file - and --payload - both read stdin: use a file for one of them")
 	}
 	return task.Part(p, cmd.Flags())
 }
@@ -83,12 +109,12 @@ type fileSender struct {
 	summaries []taskfile.Summary
 	verified  map[int]bool // the batches that are known to be the same as in an earlier run
 
-	batches  int
+	batches  int // the number of batches that have been sent
 	accepted int
 	refused  int
-	replayed int   // tasks in unverified batches whose response was replayed
 	first    error // error of the first rejected task
 
+	replayed     int // tasks in unverified batches whose response was replayed
 	lastReplayed int // line of the last replayed task
 }
 
@@ -101,26 +127,34 @@ type fileResult struct {
 
 // send enqueues one batch. Its request ID is derived from --request-id and the batch number, so
 // repeating the command creates no duplicates.
-func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
-	if s.batches == 0 && len(b.Tasks) < s.total { // A killed command could not print its request ID later.
-		fmt.Fprintf(s.p.Stderr, "To resume after an interruption, repeat the command with --request-id %s\n", s.call.RequestID)
+func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
+	// A file that takes several requests gets this advice in advance, because a killed command could
+	// not print its request ID later.
+	if s.batches == 0 && len(batch.Tasks) < s.total {
+		fmt.Fprintf(s.p.Stderr,
+			"To resume after an interruption, repeat the command with --request-id %s\n",
+			s.call.RequestID)
 	}
+
 	request := s.request(s.batches)
-	request.Tasks = b.Tasks
+	request.Tasks = batch.Tasks
 	resp, err := s.tasks.Enqueue(ctx, request)
 	if err != nil {
-		return cli.InLine(err, b.Lines)
+		return cli.InLine(err, batch.Lines)
 	}
+
 	unverified := resp.GetReplayed() && !s.verified[s.batches]
 	s.batches++
 	if unverified {
-		s.replayed += len(b.Tasks)
-		s.lastReplayed = b.Lines[len(b.Lines)-1]
+		s.replayed += len(batch.Tasks)
+		s.lastReplayed = batch.Lines[len(batch.Lines)-1]
 	}
+
 	page := make([]fileResult, len(resp.GetResults()))
 	for i, result := range resp.GetResults() {
 		page[i] = fileResult{
-			Line: b.Lines[i], Error: render.NewStatus(result.GetError()),
+			Line:     batch.Lines[i],
+			Error:    render.NewStatus(result.GetError()),
 			Enqueued: render.Enqueued{TaskID: result.GetTaskId(), Existing: result.GetExisting()},
 		}
 		if page[i].Error == nil {
@@ -129,9 +163,11 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 		}
 		s.refused++
 		if s.first == nil {
-			s.first = cli.Exitf(cli.ExitCode(result.GetError().GetCode()), "line %d: %s", b.Lines[i], refusal(result))
+			code := cli.ExitCode(result.GetError().GetCode())
+			s.first = cli.Exitf(code, "line %d: %s", batch.Lines[i], refusal(result))
 		}
 	}
+
 	s.bar.Clear()
 	defer s.bar.Add(len(page))
 	return s.out.Page(page)
@@ -151,14 +187,16 @@ func (s *fileSender) table(t *render.Table, page []fileResult) {
 func (s *fileSender) outcome(err error) error {
 	if err != nil {
 		code, text := cli.Explain(context.Background(), err)
-		return cli.Exitf(code, "%s; %d of %s are known to be enqueued; to resume without duplicates, "+
-			"repeat the command with --request-id %s",
+		return cli.Exitf(code,
+			"%s; %d of %s are known to be enqueued; to resume without duplicates, repeat the command with --request-id %s",
 			text, s.accepted, render.Count(s.total, "task"), s.call.RequestID)
 	}
+
 	fmt.Fprintf(s.p.Stderr, "Enqueued %d of %s.\n", s.accepted, render.Count(s.total, "task"))
 	if s.replayed > 0 {
-		fmt.Fprintf(s.p.Stderr, "The results for %s were replayed from an earlier request. "+
-			"If you changed the file at or before line %d since then, tasks may be missing or duplicated.\n",
+		fmt.Fprintf(s.p.Stderr,
+			"The results for %s were replayed from an earlier request. "+
+				"If you changed the file at or before line %d since then, tasks may be missing or duplicated.\n",
 			render.Count(s.replayed, "task"), s.lastReplayed)
 	}
 	if s.first != nil {

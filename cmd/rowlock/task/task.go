@@ -23,15 +23,16 @@ import (
 // Command returns the 'rowlock task' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "task",
-		Short:   "Inspect and manage tasks",
-		Example: "  rowlock task list --queue mail --state pending\n  rowlock task explain 000000000001A",
+		Use:   "task",
+		Short: "Inspect and manage tasks",
+		Example: "  rowlock task list --queue mail --state pending\n" +
+			"  rowlock task explain 000000000001A",
 	}
 	cmd.AddCommand(
-		getCommand(p), listCommand(p), searchCommand(p), explainCommand(p), cancelCommand(p), retryCommand(p),
-		editCommand(p), rescheduleCommand(p), moveCommand(p), deleteCommand(p),
-		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p), stepsCommand(p), signalCommand(p), sendCommand(p),
-		completeStepCommand(p),
+		getCommand(p), listCommand(p), searchCommand(p), explainCommand(p), cancelCommand(p),
+		retryCommand(p), editCommand(p), rescheduleCommand(p), moveCommand(p), deleteCommand(p),
+		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p), stepsCommand(p),
+		signalCommand(p), sendCommand(p), completeStepCommand(p),
 	)
 	addWaitingForFlag(cmd.Commands())
 	addSearchFlags(p, cmd.Commands())
@@ -42,14 +43,20 @@ func getCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get ID",
 		Short: "Show a task with its payload, result and errors",
-		Example: "  rowlock task get 000000000001A\n  rowlock task get 000000000001A -o json | jq .state\n  rowlock task get 000000000001A --tree\n" +
+		Example: "  rowlock task get 000000000001A\n" +
+			"  rowlock task get 000000000001A -o json | jq .state\n" +
+			"  rowlock task get 000000000001A --tree\n" +
 			"  rowlock task get --queue mail --unique-key reminder-42",
 	}
-	key := addKeyFlags(cmd, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	key := addKeyFlags(cmd, 1 /* most */)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	stale := cli.StaleFlag(cmd.Flags())
-	tree := cmd.Flags().Bool("tree", false, "show the task's dependencies and dependents in its workflow")
+	tree := cmd.Flags().Bool("tree", false,
+		"show the task's dependencies and dependents in its workflow")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := key.id(args)
 		if err != nil {
@@ -59,10 +66,16 @@ func getCommand(p *cli.Program) *cobra.Command {
 			if err := key.requireSupport(ctx, c); err != nil {
 				return err
 			}
-			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, Queue: key.queue, UniqueKey: key.uniqueKey, Stale: *stale})
+			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{
+				Id:        id,
+				Queue:     key.queue,
+				UniqueKey: key.uniqueKey,
+				Stale:     *stale,
+			})
 			if err != nil {
 				return cli.AboutTask(id, err)
 			}
+
 			p.Lag(resp.GetLag())
 			if *tree {
 				return printTaskTree(ctx, p, c, out, resp.GetTask(), *stale)
@@ -82,36 +95,48 @@ func printTask(p *cli.Program, out *cli.Output, t *rowlockv1.Task) error {
 }
 
 // noteUnreadable explains why a task's payload or result is printed as it is stored.
-func noteUnreadable(p *cli.Program, t *rowlockv1.Task) {
+func noteUnreadable(p *cli.Program, task *rowlockv1.Task) {
 	keyID := ""
 	note := func(what string, data []byte) {
 		if largevalue.IsReference(data) {
-			fmt.Fprintf(p.Stderr, "The %s of task %s is stored elsewhere: see %s\n", what, t.GetId(), largevalue.Guide)
+			fmt.Fprintf(p.Stderr, "The %s of task %s is stored elsewhere: see %s\n",
+				what, task.GetId(), largevalue.Guide)
 			return
 		}
 		keyID = cmp.Or(keyID, keyring.KeyID(data))
 	}
-	note("payload", t.GetPayload())
-	note("result", t.GetResult())
+
+	note("payload", task.GetPayload())
+	note("result", task.GetResult())
 	if keyID != "" {
-		fmt.Fprintf(p.Stderr, "Task %s is encrypted with key %s: to read it, pass the key file with --payload-keys.\n", t.GetId(), keyID)
+		fmt.Fprintf(p.Stderr,
+			"Task %s is encrypted with key %s: to read it, pass the key file with --payload-keys.\n",
+			task.GetId(), keyID)
 	}
 }
 
 // printTaskTree prints a task's dependencies and dependents in its workflow.
-func printTaskTree(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, t *rowlockv1.Task, stale bool) error {
-	if t.GetWorkflowId() == "" {
-		return cli.Usagef("task %s is not in a workflow: --tree requires a task from 'rowlock workflow submit'", t.GetId())
+func printTaskTree(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	task *rowlockv1.Task, stale bool,
+) error {
+	if task.GetWorkflowId() == "" {
+		return cli.Usagef(
+			"task %s is not in a workflow: --tree requires a task from 'rowlock workflow submit'",
+			task.GetId())
 	}
-	resp, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.GetWorkflowId(), WithTasks: true, Stale: stale})
+
+	req := &rowlockv1.GetWorkflowRequest{Id: task.GetWorkflowId(), WithTasks: true, Stale: stale}
+	resp, err := c.WorkflowAPI.GetWorkflow(ctx, req)
 	if err != nil {
 		return err
 	}
-	tree := render.NewTree(resp.GetTasks()).Around(t.GetId())
+
+	tree := render.NewTree(resp.GetTasks()).Around(task.GetId())
 	if !out.People() {
-		return out.Print(tree, nil)
+		return out.Print(tree, nil /* table */)
 	}
-	return tree.Write(p.Stdout, t.GetId())
+	return tree.Write(p.Stdout, task.GetId())
 }
 
 func listCommand(p *cli.Program) *cobra.Command {
@@ -125,31 +150,40 @@ live and finished states.
 
 If a search exceeds --call-timeout, the command prints the matches so far and a --cursor to resume from, and
 exits with code 5. --all searches to the end.`,
-		Example: "  rowlock task list --queue mail --state pending,scheduled\n  rowlock task list --state completed --limit 20 -o json",
-		Args:    cli.Args(0, 0),
+		Example: "  rowlock task list --queue mail --state pending,scheduled\n" +
+			"  rowlock task list --state completed --limit 20 -o json",
+		Args: cli.Args(0, 0),
 	}
+
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	page := cli.NewListing(cmd)
 	connect.PayloadKeys(cmd.Flags())
+
 	request := &rowlockv1.ListTasksRequest{}
 	flags := cmd.Flags()
 	flags.StringVar(&request.Queue, "queue", "", "filter by queue")
 	flags.StringVar(&request.Kind, "kind", "", "filter by task kind")
-	flags.StringVar(&request.WorkerId, "worker", "", "filter by the worker that is running or ran the task")
-	flags.StringVar(&request.Where, "where", "", `filter expression, such as 'age > duration("1h")'; see `+manual.Filters)
+	flags.StringVar(&request.WorkerId, "worker", "",
+		"filter by the worker that is running or ran the task")
+	flags.StringVar(&request.Where, "where", "",
+		`filter expression, such as 'age > duration("1h")'; see `+manual.Filters)
 	flags.StringVar(&request.BatchId, "batch", "", "filter by batch ID")
-	states := flags.StringSlice("state", nil, "filter by state: "+strings.Join(cli.StateNames(), ", "))
+	states := flags.StringSlice("state", nil,
+		"filter by state: "+strings.Join(cli.StateNames(), ", "))
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if request.States, err = cli.ParseStates(*states); err != nil {
 			return err
 		}
 		request.NewestFirst = slices.ContainsFunc(request.GetStates(), isFinished)
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			request.Stale = page.Stale
 			warnOfDroppedResults(ctx, p, c, request)
 			page.Empty = func() string { return noTasks(ctx, c, request) }
-			if len(request.GetStates()) > 0 && request.GetWhere() != "" { // The default states are live.
+			// Retention concerns only finished tasks, and the default states are live.
+			if len(request.GetStates()) > 0 && request.GetWhere() != "" {
 				page.AfterEmpty = func() { noteRetention(ctx, p, c, request) }
 			}
 			return listTasks(ctx, p, c, out, page, request, render.Tasks(p.Now()))
@@ -160,33 +194,43 @@ exits with code 5. --all searches to the end.`,
 
 // warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. It ignores
 // errors, because the list is still useful without the warning.
-func warnOfDroppedResults(ctx context.Context, p *cli.Program, c *cli.Connection, r *rowlockv1.ListTasksRequest) {
-	finished := slices.ContainsFunc(r.GetStates(), isFinished)
-	if r.GetBatchId() == "" || !finished {
+func warnOfDroppedResults(
+	ctx context.Context, p *cli.Program, c *cli.Connection, req *rowlockv1.ListTasksRequest,
+) {
+	finished := slices.ContainsFunc(req.GetStates(), isFinished)
+	if req.GetBatchId() == "" || !finished {
 		return
 	}
-	response, err := c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: r.GetBatchId(), Stale: r.GetStale()})
+
+	get := &rowlockv1.GetBatchRequest{Id: req.GetBatchId(), Stale: req.GetStale()}
+	response, err := c.BatchAPI.GetBatch(ctx, get)
 	if err == nil && response.GetBatch().GetResultsDropped() {
-		fmt.Fprintf(p.Stderr, "Warning: some finished tasks of batch %s have left the history and are not listed. "+
-			"To keep tasks longer, use 'rowlock queue set QUEUE --retention'.\n", r.GetBatchId())
+		fmt.Fprintf(p.Stderr,
+			"Warning: some finished tasks of batch %s have left the history and are not listed. "+
+				"To keep tasks longer, use 'rowlock queue set QUEUE --retention'.\n",
+			req.GetBatchId())
 	}
 }
 
 // noTasks returns the message for an empty list. It points out a queue that does not exist, and
 // that finished tasks are listed separately.
-func noTasks(ctx context.Context, c *cli.Connection, r *rowlockv1.ListTasksRequest) string {
-	if queue := r.GetQueue(); queue != "" {
-		if _, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue}); errors.Is(err, client.ErrNotFound) {
+func noTasks(ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksRequest) string {
+	if queue := req.GetQueue(); queue != "" {
+		_, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue})
+		if errors.Is(err, client.ErrNotFound) {
 			return fmt.Sprintf("No tasks: there is no queue %q; 'rowlock queue list' shows all.", queue)
 		}
 	}
+
+	filtered := req.GetWhere() != "" || req.GetKind() != "" ||
+		req.GetWorkerId() != "" || req.GetBatchId() != ""
 	switch {
-	case len(r.GetStates()) > 0:
+	case len(req.GetStates()) > 0:
 		return noTasksMessage
-	case r.GetWhere() != "" || r.GetKind() != "" || r.GetWorkerId() != "" || r.GetBatchId() != "":
+	case filtered:
 		return "No live tasks match; use --state completed to list finished tasks."
 	}
-	return noLiveTasks(ctx, c, r.GetQueue())
+	return noLiveTasks(ctx, c, req.GetQueue())
 }
 
 // noTasksMessage is the default message for an empty list.
@@ -197,13 +241,15 @@ const noTasksMessage = "No tasks."
 func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 	var completed, kept uint64
 	for cursor := ""; ; {
-		resp, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor})
+		req := &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor}
+		resp, err := c.QueueAPI.ListQueues(ctx, req)
 		if err != nil { // The hint is optional.
 			return noTasksMessage
 		}
 		for _, q := range resp.GetQueues() {
 			if queue == "" || q.GetName() == queue {
-				completed, kept = completed+q.GetCompletedTotal(), kept+q.GetHistoryTasks()
+				completed += q.GetCompletedTotal()
+				kept += q.GetHistoryTasks()
 			}
 		}
 		cursor = resp.GetNextCursor()
@@ -211,6 +257,7 @@ func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 			break
 		}
 	}
+
 	if completed == 0 || kept == 0 {
 		return noTasksMessage
 	}
@@ -218,7 +265,8 @@ func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 	if queue != "" {
 		where = " --queue " + queue
 	}
-	return fmt.Sprintf("No live tasks; %d completed: see 'rowlock task list --state completed%s'.", completed, where)
+	return fmt.Sprintf("No live tasks; %d completed: see 'rowlock task list --state completed%s'.",
+		completed, where)
 }
 
 func explainCommand(p *cli.Program) *cobra.Command {
@@ -228,7 +276,10 @@ func explainCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock task explain 000000000001A",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := cli.TaskID(args[0])
 		if err != nil {
@@ -239,9 +290,10 @@ func explainCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return cli.AboutTask(id, err)
 			}
+
 			explanation := render.NewExplanation(resp)
 			if !out.People() {
-				return out.Print(explanation, nil)
+				return out.Print(explanation, nil /* table */)
 			}
 			_, err = fmt.Fprint(p.Stdout, explanation.Text(p.Now()))
 			return err
@@ -257,8 +309,11 @@ func moveCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock task move 000000000001A --to slow",
 		Args:    cli.Args(1, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	queue := cmd.Flags().String("to", "", "destination queue")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *queue == "" {
 			return cli.Usagef("--to is required: the destination queue")
@@ -267,37 +322,46 @@ func moveCommand(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return moveTasks(c, *queue).run(ctx, out, ids) })
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			return moveTasks(c, *queue).run(ctx, out, ids)
+		})
 	}
 	return cmd
 }
 
 // moveTasks returns a bulk change that moves tasks to a queue.
 func moveTasks(c *cli.Connection, queue string) bulk {
-	return bulk{done: "moved", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.TaskAPI.MoveTasks(ctx, &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: requestID})
+	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		req := &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: requestID}
+		resp, err := c.TaskAPI.MoveTasks(ctx, req)
 		return resp.GetResults(), err
-	}}
+	}
+	return bulk{done: "moved", call: call}
 }
 
 func rescheduleCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reschedule ID",
 		Short: "Change a waiting task's run time or priority",
-		Example: "  rowlock task reschedule 000000000001A --delay 10m\n  rowlock task reschedule 000000000001A --priority 9\n" +
+		Example: "  rowlock task reschedule 000000000001A --delay 10m\n" +
+			"  rowlock task reschedule 000000000001A --priority 9\n" +
 			"  rowlock task reschedule --queue mail --unique-key reminder-42 --delay 24h",
 	}
-	key := addKeyFlags(cmd, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+
+	key := addKeyFlags(cmd, 1 /* most */)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	delay := cmd.Flags().Duration("delay", 0, "run the task after this delay; 0s runs it now")
 	at := cmd.Flags().String("at", "", "run the task at this time, such as 2030-01-31T08:00:00Z")
 	priority := cmd.Flags().Uint32("priority", 5, "priority, from 0 (lowest) to 9 (highest)")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := key.id(args)
 		if err != nil {
 			return err
 		}
+
 		flags := cmd.Flags()
 		if err := cli.AtMostOne(flags, "delay", "at"); err != nil {
 			return err
@@ -305,7 +369,13 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 		if !flags.Changed("delay") && !flags.Changed("at") && !flags.Changed("priority") {
 			return cli.Usagef("nothing to change: pass --delay, --at or --priority")
 		}
-		request := &rowlockv1.RescheduleTaskRequest{Id: id, Queue: key.queue, UniqueKey: key.uniqueKey, RequestId: cli.NewRequestID()}
+
+		request := &rowlockv1.RescheduleTaskRequest{
+			Id:        id,
+			Queue:     key.queue,
+			UniqueKey: key.uniqueKey,
+			RequestId: cli.NewRequestID(),
+		}
 		if request.RunAt, err = p.RunTime(*at, *delay); err != nil {
 			return err
 		}
@@ -318,37 +388,56 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 		if flags.Changed("priority") {
 			request.Priority = priority
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if err := key.requireSupport(ctx, c); err != nil {
 				return err
 			}
-			changed, err := c.TaskAPI.RescheduleTask(ctx, request)
-			if err != nil {
-				return cli.AboutTask(id, err)
-			}
-			p.TellPast("at", request.GetRunAt(), "the task runs immediately")
-			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: cmp.Or(id, changed.GetTaskId())})
-			if err != nil {
-				return err
-			}
-			return printTask(p, out, resp.GetTask())
+			return rescheduleTask(ctx, p, c, out, request)
 		})
 	}
 	return cmd
 }
 
+// rescheduleTask sends the request, and prints the changed task.
+func rescheduleTask(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
+	req *rowlockv1.RescheduleTaskRequest,
+) error {
+	changed, err := c.TaskAPI.RescheduleTask(ctx, req)
+	if err != nil {
+		return cli.AboutTask(req.GetId(), err)
+	}
+	p.TellPast("at", req.GetRunAt(), "the task runs immediately")
+
+	id := cmp.Or(req.GetId(), changed.GetTaskId()) // a request by unique key has no ID
+	resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
+	if err != nil {
+		return err
+	}
+	return printTask(p, out, resp.GetTask())
+}
+
 // listTasks prints the tasks that the request selects.
-func listTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, l *cli.Listing, request *rowlockv1.ListTasksRequest, table func(*render.Table, []render.Task)) error {
-	request.Stale = l.Stale
-	return cli.List(p, l, out, table, "No tasks.", func(limit uint32, cursor string) ([]render.Task, cli.PageAnswer, error) {
+func listTasks(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, listing *cli.Listing,
+	request *rowlockv1.ListTasksRequest, table func(*render.Table, []render.Task),
+) error {
+	request.Stale = listing.Stale
+	isCommand := func(t *rowlockv1.Task) bool { return t.GetKind() == render.CrontabKind }
+
+	fetch := func(limit uint32, cursor string) ([]render.Task, cli.PageAnswer, error) {
 		request.Limit = limit
 		request.Cursor = cursor
+
+		// Payloads can be large, so a table reads them only for a page with crontab commands.
 		request.OmitPayload = out.People()
 		resp, err := c.TaskAPI.ListTasks(ctx, request)
-		if out.People() && slices.ContainsFunc(resp.GetTasks(), func(t *rowlockv1.Task) bool { return t.GetKind() == render.CrontabKind }) {
-			request.OmitPayload = false // Payloads can be large, so a table reads them only for a page with commands.
+		if out.People() && slices.ContainsFunc(resp.GetTasks(), isCommand) {
+			request.OmitPayload = false
 			resp, err = c.TaskAPI.ListTasks(ctx, request)
 		}
 		return render.NewTasks(resp.GetTasks()), resp, err
-	})
+	}
+	return cli.List(p, listing, out, table, "No tasks.", fetch)
 }

@@ -17,16 +17,16 @@ type keyFlags struct{ queue, uniqueKey string }
 // addKeyFlags adds the flags to a command that otherwise takes task IDs: at least one, and no more
 // than most.
 func addKeyFlags(cmd *cobra.Command, most int) *keyFlags {
-	k := &keyFlags{}
-	cmd.Flags().StringVar(&k.queue, "queue", "", "queue of the task, with --unique-key")
-	k.addKey(cmd)
+	key := &keyFlags{}
+	cmd.Flags().StringVar(&key.queue, "queue", "", "queue of the task, with --unique-key")
+	key.addKey(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("queue") || cmd.Flags().Changed("unique-key") {
-			return k.check(args)
+			return key.check(args)
 		}
 		return cli.Args(1, most)(cmd, args)
 	}
-	return k
+	return key
 }
 
 func (k *keyFlags) addKey(cmd *cobra.Command) {
@@ -37,7 +37,8 @@ func (k *keyFlags) addKey(cmd *cobra.Command) {
 func (k *keyFlags) check(args []string) error {
 	switch {
 	case len(args) > 0:
-		return cli.Usagef("unexpected argument %q: use either a task ID or --queue and --unique-key", args[0])
+		return cli.Usagef("unexpected argument %q: use either a task ID or --queue and --unique-key",
+			args[0])
 	case k.queue == "" || k.uniqueKey == "":
 		return cli.Usagef("--queue and --unique-key must be used together")
 	}
@@ -73,35 +74,45 @@ func (k *keyFlags) resolve(ctx context.Context, c *cli.Connection, ids []string)
 	if k.uniqueKey == "" {
 		return ids, nil
 	}
-	t, err := c.GetByKey(ctx, k.queue, k.uniqueKey, client.OmitPayload())
+	holder, err := c.GetByKey(ctx, k.queue, k.uniqueKey, client.OmitPayload())
 	if err != nil {
 		return nil, err
 	}
-	return []string{t.ID}, nil
+	return []string{holder.ID}, nil
 }
 
 // cancel cancels the key's holder, and prints the result.
-func (k *keyFlags) cancel(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, graceSeconds float64) error {
+func (k *keyFlags) cancel(
+	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, graceSeconds float64,
+) error {
 	if err := k.requireSupport(ctx, c); err != nil {
 		return err
 	}
+
 	resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{
-		Queue: k.queue, UniqueKey: k.uniqueKey, GraceSeconds: graceSeconds, RequestId: cli.NewRequestID(),
+		Queue:        k.queue,
+		UniqueKey:    k.uniqueKey,
+		GraceSeconds: graceSeconds,
+		RequestId:    cli.NewRequestID(),
 	})
 	if err != nil {
 		return err
 	}
-	done := bulk{done: "cancelled", call: func(context.Context, []string, string) ([]*rowlockv1.TaskResult, error) {
+
+	// The change has been made. This bulk only replays its results, to print them as for IDs.
+	replay := func(context.Context, []string, string) ([]*rowlockv1.TaskResult, error) {
 		return resp.GetResults(), nil
-	}}
+	}
+	report := bulk{done: "cancelled", call: replay}
 	if graceSeconds > 0 {
-		done.done = "cancellation requested"
+		report.done = "cancellation requested"
 	}
+
 	var ids []string
-	for _, r := range resp.GetResults() {
-		ids = append(ids, r.GetId())
+	for _, result := range resp.GetResults() {
+		ids = append(ids, result.GetId())
 	}
-	err = done.run(ctx, out, ids)
+	err = report.run(ctx, out, ids)
 	if err == nil && graceSeconds > 0 && out.People() {
 		reportCancellations(ctx, c, p.Stderr, ids)
 	}
