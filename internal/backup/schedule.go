@@ -17,6 +17,11 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
+// The leader goes through one cycle in each interval: it saves a full backup, restores it as a
+// test, replays the archived log up to it, and then prunes old backups (see due). Nothing is pruned
+// until both verifications have finished. The fields of Schedule that track this cycle belong to
+// the goroutine of Run; other goroutines see its progress through the metrics.
+
 const (
 	// pollInterval is how often the schedule checks whether this member is the leader and whether a
 	// backup is due.
@@ -34,43 +39,58 @@ type Schedule struct {
 	Source    Source
 	To        bucket.Bucket
 	ClusterID func() string
+
 	// SameHistory returns raftfsm.ErrOtherHistory if the destination belongs to a different history
 	// with the same cluster ID, such as the cluster from which this one was copied. The schedule then
 	// writes and removes nothing there. It may be nil, which skips the check.
 	SameHistory func(ctx context.Context, b bucket.Bucket, keys archive.Keys) error
+
 	// Admit is like raftfsm.ArchiveConfig.Admit. It may be nil.
 	Admit func(ctx context.Context, cluster string, record bool) error
+
 	// Leads reports whether this member is the leader and the cluster is not suspended.
 	Leads func() bool
+
 	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may
 	// be nil.
-	Unused  func() bool
+	Unused func() bool
+
 	Every   time.Duration
 	Policy  Policy // the zero value disables pruning
 	Archive archive.Options
+
 	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies
 	// only that an encrypted backup was stored intact.
 	Keys    archive.Keys
 	TempDir string
+
 	// Log is set if the servers archive the log at the same destination. The log is then also
 	// verified after each backup. LogEncrypted is set if the servers encrypt it.
 	Log, LogEncrypted bool
+
 	// LogStarting reports whether the archiver has yet to find or save the full backup from which its
 	// log starts. The schedule waits for that, because an earlier backup would be followed by a gap.
 	// It may be nil.
 	LogStarting func() bool
+
 	// Pace throttles test restores and test replays. It may be nil.
 	Pace *disk.Pacer
+
 	// Failures passes the current failure on to the next leader. It may be nil.
 	Failures FailureStore
-	Now      func() time.Time
-	Logger   *slog.Logger
 
-	metrics    *metrics
-	holdoff    logarchive.Holdoff
-	listed     bool             // the destination has been listed during this leadership
-	listedAt   time.Time        // when it was last listed
-	awaitsLog  bool             // the log was starting, so the listing may lack the archiver's backup
+	Now    func() time.Time
+	Logger *slog.Logger
+
+	metrics *metrics
+	holdoff logarchive.Holdoff
+
+	// The listing of the destination.
+	listed    bool      // the destination has been listed during this leadership
+	listedAt  time.Time // when it was last listed
+	awaitsLog bool      // the log was starting, so the listing may lack the archiver's backup
+
+	// The progress of the cycle.
 	last       time.Time        // when the newest good backup was taken; zero if it has other keys
 	failed     time.Time        // when the last attempt failed; zero if it succeeded
 	unverified *Entry           // the newest good backup, if it still needs verification
@@ -81,14 +101,15 @@ type Schedule struct {
 }
 
 // Register registers the metrics. Call it once, before Run.
-func (s *Schedule) Register(r prometheus.Registerer) error {
+func (s *Schedule) Register(registerer prometheus.Registerer) error {
 	if s.storedOnly() {
-		s.Logger.Warn("scheduled backups are encrypted, so only their upload is verified: set --backup-identity, or run " +
-			"'rowlock backup verify' on a host that has the key")
+		s.Logger.Warn("scheduled backups are encrypted, so only their upload is verified: " +
+			"set --backup-identity, or run 'rowlock backup verify' on a host that has the key")
 	}
 	s.metrics = newMetrics()
-	s.metrics.archivesLog, s.metrics.restores = s.Log, !s.storedOnly()
-	return r.Register(s.metrics)
+	s.metrics.archivesLog = s.Log
+	s.metrics.restores = !s.storedOnly()
+	return registerer.Register(s.metrics)
 }
 
 // Run runs the schedule until ctx is done.
@@ -108,26 +129,20 @@ func (s *Schedule) Run(ctx context.Context) {
 // step performs any work that is due, if this member is the leader.
 func (s *Schedule) step(ctx context.Context) {
 	if !s.Leads() {
-		s.listed = false
-		s.unverified = nil
-		s.logDue = false
-		s.pruneDue = false
-		s.metrics.set(func() {
-			s.metrics.leads = false
-			s.metrics.checked = false
-			s.metrics.failure = nil
-			s.metrics.inherited = time.Time{}
-		})
+		s.forgetLeadership()
 		return
 	}
+
 	if !s.listed {
 		last := s.Status().Last
 		s.metrics.set(func() { s.metrics.inherited = last })
 	}
+
 	now := s.Now()
-	if wait := now.Sub(s.failed); !s.failed.IsZero() && wait >= 0 && wait < min(retryAfter, s.Every) {
+	if s.backingOff(now) {
 		return
 	}
+
 	ctx, stop := s.whileLeading(ctx)
 	defer stop()
 	unused := s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger)
@@ -135,8 +150,9 @@ func (s *Schedule) step(ctx context.Context) {
 	if unused {
 		return
 	}
+
 	starting := s.LogStarting != nil && s.LogStarting()
-	if age := now.Sub(s.listedAt); !s.listed || age < 0 || age >= refreshInterval || s.awaitsLog && !starting {
+	if s.needsRefresh(now, starting) {
 		if err := s.refresh(ctx); err != nil {
 			s.fail(ctx, stepLook, err)
 			return
@@ -146,6 +162,7 @@ func (s *Schedule) step(ctx context.Context) {
 	if starting {
 		return
 	}
+
 	step, err := s.due(ctx, now)
 	if err != nil {
 		s.fail(ctx, step, err)
@@ -155,11 +172,43 @@ func (s *Schedule) step(ctx context.Context) {
 	s.notePass(ctx)
 }
 
+// forgetLeadership discards the state that is valid only while this member is the leader.
+func (s *Schedule) forgetLeadership() {
+	s.listed = false
+	s.unverified = nil
+	s.logDue = false
+	s.pruneDue = false
+	s.metrics.set(func() {
+		s.metrics.leads = false
+		s.metrics.checked = false
+		s.metrics.failure = nil
+		s.metrics.inherited = time.Time{}
+	})
+}
+
+// backingOff reports whether it is too early to retry after a failure. A clock that was set back to
+// before the failure ends the wait.
+func (s *Schedule) backingOff(now time.Time) bool {
+	waited := now.Sub(s.failed)
+	return !s.failed.IsZero() && waited >= 0 && waited < min(retryAfter, s.Every)
+}
+
+// needsRefresh reports whether the destination must be listed, for the first time in this
+// leadership or again.
+func (s *Schedule) needsRefresh(now time.Time, logStarting bool) bool {
+	age := now.Sub(s.listedAt)
+	outdated := age < 0 || age >= refreshInterval
+	logStarted := s.awaitsLog && !logStarting
+	return !s.listed || outdated || logStarted
+}
+
 // due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that
 // are not due. It never prunes before both verifications have finished. On failure, it returns the
 // name of the failed step.
 func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err error) {
-	if age := now.Sub(s.last); s.last.IsZero() || age < -s.Every || age >= s.Every { // a time far in the future is a clock error
+	age := now.Sub(s.last)
+	clockError := age < -s.Every // the last backup is dated far in the future
+	if s.last.IsZero() || clockError || age >= s.Every {
 		if err := s.checkHistory(ctx); err != nil {
 			return stepLook, err
 		}
@@ -167,29 +216,35 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 			return stepSave, err
 		}
 	}
-	if e := s.unverified; e != nil {
-		if err := s.verifyBackup(ctx, e.Name, e.Manifest); err != nil {
-			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) { // these would affect a new backup too
-				s.last = time.Time{} // the backup is unusable, so take another
+
+	if entry := s.unverified; entry != nil {
+		if err := s.verifyBackup(ctx, entry.Name, entry.Manifest); err != nil {
+			// Take another backup if this one is unusable, unless the error would affect that too.
+			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) {
+				s.last = time.Time{}
 			}
 			return stepVerify, err
 		}
-		s.unverified, s.saved = nil, e.Manifest
+		s.unverified = nil
+		s.saved = entry.Manifest
 		s.logDue = s.Log
 		s.logNext = now
 		s.pruneDue = !s.Policy.IsZero()
 	}
+
 	if s.logDue && !now.Before(s.logNext) {
 		done, err := s.verifyLog(ctx)
-		s.logDue, s.logNext = !done, s.nextLogCheck(now)
+		s.logDue = !done
+		s.logNext = s.nextLogCheck(now)
 		if err != nil {
-			s.pruneDue = s.pruneDue && !done
+			s.pruneDue = s.pruneDue && !done // a log that cannot be restored cancels pruning
 			return stepVerifyLog, err
 		}
 		if done {
 			s.noteSuccess(ctx, stepVerifyLog)
 		}
 	}
+
 	if s.logDue || !s.pruneDue {
 		return "", nil
 	}
@@ -219,6 +274,7 @@ func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 		}
 		cancel(errLeadershipLost)
 	}()
+
 	return ctx, func() {
 		cancel(nil)
 		<-done
@@ -236,14 +292,15 @@ func (s *Schedule) fail(ctx context.Context, step string, err error) {
 		s.Logger.Info("the scheduled backup was aborted", "step", step, "cause", context.Cause(ctx))
 		return
 	}
+
 	s.metrics.failures.WithLabelValues(step).Inc()
 	s.noteFailure(ctx, step, err)
-	at := []any{"step", step, "to", s.To.String(), "after", min(retryAfter, s.Every), "error", err}
+	attrs := []any{"step", step, "to", s.To.String(), "after", min(retryAfter, s.Every), "error", err}
 	if step == stepVerifyLog {
-		s.Logger.Error("cannot verify the archived log; old backups are kept", at...)
+		s.Logger.Error("cannot verify the archived log; old backups are kept", attrs...)
 		return
 	}
-	s.Logger.Error("the scheduled backup failed; retrying", at...)
+	s.Logger.Error("the scheduled backup failed; retrying", attrs...)
 }
 
 // checkHistory returns an error unless the destination belongs to this cluster's history and admits
@@ -258,6 +315,7 @@ func (s *Schedule) checkHistory(ctx context.Context) error {
 		s.listed = false
 		s.record(nil)
 	}
+
 	if err == nil && s.Admit != nil {
 		return s.Admit(ctx, s.ClusterID(), true)
 	}
@@ -273,12 +331,15 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.warnOfUnreadable(list)
 	s.record(list)
 	if err := s.recordLog(ctx, list); err != nil {
 		return err
 	}
-	s.listed, s.listedAt = true, s.Now()
+
+	s.listed = true
+	s.listedAt = s.Now()
 	return nil
 }
 
@@ -288,7 +349,8 @@ func (s *Schedule) warnOfUnreadable(list []Entry) {
 	left := 10
 	for i := len(list) - 1; i >= 0 && left > 0; i-- {
 		if err := cmp.Or(list[i].Err, list[i].keyErr); Refused(err) {
-			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", list[i].Name, "error", err)
+			s.Logger.Warn("skipping an unreadable backup",
+				"at", s.To.String(), "name", list[i].Name, "error", err)
 			left--
 		}
 	}
@@ -302,6 +364,7 @@ func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
 			timeline = max(timeline, list[i].Timeline)
 		}
 	}
+
 	if !s.Log || timeline == "" {
 		return nil
 	}
@@ -319,7 +382,8 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 		return nil
 	}
 	spans, err := logarchive.Spans(ctx, s.To, s.ClusterID(), s.Keys)
-	if errors.Is(err, archive.ErrSignature) { // The window is unknown, but a foreign file must not stop the backups.
+	// The window is unknown, but a foreign file must not stop the backups.
+	if errors.Is(err, archive.ErrSignature) {
 		err = nil
 	}
 	if err == nil {
@@ -334,25 +398,28 @@ func (s *Schedule) record(list []Entry) {
 	var good, verified *Entry
 	unverifiable := 0
 	for i := range list { // oldest first
-		e := &list[i]
-		if e.unverifiable() != nil {
+		entry := &list[i]
+		if entry.unverifiable() != nil {
 			unverifiable++
 		}
-		if !e.Good() {
+		if !entry.Good() {
 			continue
 		}
-		good = e
-		if !e.Verified.IsZero() {
-			verified = e
+		good = entry
+		if !entry.Verified.IsZero() {
+			verified = entry
 		}
 	}
-	s.last, s.unverified = time.Time{}, nil
+
+	s.last = time.Time{}
+	s.unverified = nil
 	if good != nil && good.writtenWith(s.Archive) {
 		s.last = good.At()
 		if good.Verified.IsZero() && !s.storedOnly() {
 			s.unverified = good
 		}
 	}
+
 	s.metrics.set(func() {
 		s.metrics.leads = true
 		s.metrics.last = time.Time{}
@@ -360,7 +427,8 @@ func (s *Schedule) record(list []Entry) {
 		s.metrics.bytes = 0
 		s.metrics.unverifiable = unverifiable
 		if good != nil {
-			s.metrics.last, s.metrics.bytes = good.At(), good.Size
+			s.metrics.last = good.At()
+			s.metrics.bytes = good.Size
 		}
 		if verified != nil {
 			s.metrics.lastVerified = verified.At()
@@ -378,6 +446,7 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	if saved.Reason != "" {
 		return fmt.Errorf("%w: %s; %s is marked accordingly", ErrNotAgreed, saved.Reason, saved.Name)
 	}
+
 	took := time.Since(start)
 	s.last = saved.Manifest.Created
 	s.metrics.set(func() {
@@ -385,7 +454,13 @@ func (s *Schedule) backUp(ctx context.Context) error {
 		s.metrics.bytes = saved.Size
 		s.metrics.took = took
 	})
-	s.Logger.Info("saved a backup", "to", s.To.String(), "name", saved.Name, "index", saved.Manifest.Index, "bytes", saved.Size, "after", took)
+
+	s.Logger.Info("saved a backup",
+		"to", s.To.String(),
+		"name", saved.Name,
+		"index", saved.Manifest.Index,
+		"bytes", saved.Size,
+		"after", took)
 	s.unverified = &Entry{Name: saved.Name, Manifest: saved.Manifest}
 	return nil
 }
@@ -398,22 +473,27 @@ func (s *Schedule) storedOnly() bool {
 
 // verifyBackup test-restores a saved backup and marks it as verified. Without a decryption key, it
 // checks only the stored bytes.
-func (s *Schedule) verifyBackup(ctx context.Context, name string, m archive.Manifest) error {
+func (s *Schedule) verifyBackup(ctx context.Context, name string, manifest archive.Manifest) error {
 	if s.storedOnly() {
-		return VerifyStored(ctx, s.To, name, m, s.Pace)
+		return VerifyStored(ctx, s.To, name, manifest, s.Pace)
 	}
-	o, err := OpenAt(ctx, s.To, name, s.Keys)
+
+	opened, err := OpenAt(ctx, s.To, name, s.Keys)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = o.Close() }() // the object was only read
-	if err := Verify(ctx, o.Reader, VerifyOptions{Dir: s.TempDir, Now: s.Now, Pace: s.Pace}); err != nil {
+	defer func() { _ = opened.Close() }() // the object was only read
+
+	options := VerifyOptions{Dir: s.TempDir, Now: s.Now, Pace: s.Pace}
+	if err := Verify(ctx, opened.Reader, options); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	s.metrics.set(func() { s.metrics.lastVerified = m.Created })
-	return Mark(ctx, s.To, name, m, s.Now())
+
+	s.metrics.set(func() { s.metrics.lastVerified = manifest.Created })
+	return Mark(ctx, s.To, name, manifest, s.Now())
 }
 
+// prune removes the backups and log archives that the policy does not keep.
 func (s *Schedule) prune(ctx context.Context) error {
 	if err := s.checkHistory(ctx); err != nil {
 		return err
@@ -426,10 +506,11 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.warnOfUnreadable(list)
-	n, err := Remove(ctx, s.To, plan)
-	if n > 0 {
-		s.Logger.Info("removed old backups and logs", "at", s.To.String(), "archives", n)
+	removed, err := Remove(ctx, s.To, plan)
+	if removed > 0 {
+		s.Logger.Info("removed old backups and logs", "at", s.To.String(), "archives", removed)
 	}
 	return errors.Join(err, s.recordWindow(ctx))
 }

@@ -21,6 +21,10 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
+// 'rowlock backup log' continues the chain of log archives at a destination. It finds the end of
+// the chain (findChainEnd), reads the later entries through the API (read), and writes them as
+// archives (ship). Package logarchive defines the chain.
+
 // archivedLog is the output of 'rowlock backup log'.
 type archivedLog struct {
 	Destination string    `json:"destination"`
@@ -54,31 +58,35 @@ DESTINATION is a directory or s3://bucket/prefix.`,
   rowlock backup log --to 's3://backups/rowlock?region=eu-central-1' -o json`,
 		Args: cli.Args(0, 0),
 	}
+
 	var to string
 	seal := sealFlags{trusted: &verifyFlag{}}
 	cmd.Flags().StringVar(&to, "to", "", "backup destination: a directory or s3://bucket/prefix")
 	refuseDash(cmd.Flags(), "to")
 	seal.add(cmd.Flags(), "")
 	seal.trusted.add(cmd.Flags(), "")
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if to == "" {
 			return cli.Usagef("--to is required: the backup destination")
 		}
-		o, err := seal.options()
+		options, err := seal.options()
 		if err != nil {
 			return err
 		}
-		b, err := bucket.Open(cmd.Context(), to)
+		destination, err := bucket.Open(cmd.Context(), to)
 		if err != nil {
 			return cli.Usagef("--to: %s", err)
 		}
+
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			l := logShipper{p: p, archives: c.ArchiveAPI, to: b, options: o}
-			if err := l.run(ctx, c.ClusterAPI); err != nil {
+			shipper := logShipper{p: p, archives: c.ArchiveAPI, to: destination, options: options}
+			if err := shipper.run(ctx, c.ClusterAPI); err != nil {
 				return err
 			}
-			return out.Print(l.result, func(t *render.Table) { l.result.table(t) })
+			return out.Print(shipper.result, func(t *render.Table) { shipper.result.table(t) })
 		})
 	}
 	return cmd
@@ -95,15 +103,17 @@ func (d *archivedLog) table(t *render.Table) {
 
 // logShipper archives the log entries that were committed since the last archive.
 type logShipper struct {
-	p            *cli.Program
-	archives     rowlockv1.ArchiveServiceClient
-	to           bucket.Bucket
-	options      archive.Options
-	result       archivedLog
-	appliedIndex uint64                     // the member's applied index when the latest call of read began
+	p        *cli.Program
+	archives rowlockv1.ArchiveServiceClient
+	to       bucket.Bucket
+	options  archive.Options
+	result   archivedLog
+
+	appliedIndex uint64                     // the member's, when the latest read began
 	lastResponse *rowlockv1.ReadLogResponse // the latest response that read received
 }
 
+// run archives the entries up to the member's applied index, and fills in l.result.
 func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceClient) error {
 	status, err := cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 	if err != nil {
@@ -113,10 +123,15 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	if timeline == "" {
 		timeline = archive.Timeline0
 	}
-	l.result = archivedLog{Destination: l.to.String(), ClusterID: status.GetClusterId(), Timeline: timeline}
+	l.result = archivedLog{
+		Destination: l.to.String(),
+		ClusterID:   status.GetClusterId(),
+		Timeline:    timeline,
+	}
 	if err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options); err != nil {
 		return err
 	}
+
 	end, err := l.findChainEnd(ctx)
 	if err != nil {
 		return err
@@ -124,22 +139,31 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	l.result.After = end.Index
 	l.result.Index = end.Index
 	l.result.StateTime = time.UnixMicro(end.StateTime).UTC()
+
 	// NoteArchived commits an entry, which advances the state time. The archive then covers the time
 	// up to now, even on an idle cluster.
-	if _, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: end.Index}); err != nil {
+	if err := l.noteArchived(ctx, end.Index); err != nil {
 		return err
 	}
+
+	// The first read sets the goal. Entries that are committed after it are left for the next run.
 	for upTo := end.Index + 1; end.Index < upTo; {
 		next, err := l.ship(ctx, end)
 		if err != nil {
 			return err
 		}
-		if end.Index == l.result.After { // Entries that are committed after the first read are left for the next run.
+		if end.Index == l.result.After {
 			upTo = l.appliedIndex
 		}
 		end = next
 	}
-	_, err = l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: end.Index})
+
+	return l.noteArchived(ctx, end.Index)
+}
+
+// noteArchived tells the cluster that the log is archived up to an index.
+func (l *logShipper) noteArchived(ctx context.Context, index uint64) error {
+	_, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: index})
 	return err
 }
 
@@ -150,12 +174,14 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 	if err != nil {
 		return end, err
 	}
+
 	for i := range lines {
 		if lines[i].Timeline == l.result.Timeline && len(lines[i].Fulls) > 0 {
 			l.warnOfNewRecipients(ctx, &lines[i])
 			return l.resumePoint(ctx, &lines[i], l.options.Keys())
 		}
 	}
+
 	return end, cli.Exitf(cli.ExitRefused,
 		"there is no full backup of cluster %s on timeline %s at %s to start from: create one with 'rowlock backup save --to %s'",
 		l.result.ClusterID, l.result.Timeline, l.to, l.to)
@@ -167,55 +193,72 @@ func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.L
 	if len(l.options.Recipients) == 0 {
 		return
 	}
-	for _, f := range slices.Backward(line.Fulls) {
-		if m, err := logarchive.ReadManifest(ctx, l.to, f.Name, l.options.Keys()); err == nil && l.options.SameRecipients(m.Body) {
+
+	for _, full := range slices.Backward(line.Fulls) {
+		manifest, err := logarchive.ReadManifest(ctx, l.to, full.Name, l.options.Keys())
+		if err == nil && l.options.SameRecipients(manifest.Body) {
 			return
 		}
 	}
-	fmt.Fprintf(l.p.Stderr, "rowlock: warning: no full backup at %s is known to have these recipients: "+
-		"run 'rowlock backup save' with the same keys\n", l.to)
+	fmt.Fprintf(l.p.Stderr,
+		"rowlock: warning: no full backup at %s is known to have these recipients: run 'rowlock backup save' with the same keys\n",
+		l.to)
 }
 
 // resumePoint returns the position after which archiving resumes on a timeline. It prefers the end
 // of the last log archive, so that a newer full backup leaves no gap in the archived log. If the
 // members no longer have those entries, it resumes after that backup.
-func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, keys archive.Keys) (logarchive.Link, error) {
+func (l *logShipper) resumePoint(
+	ctx context.Context, line *logarchive.Line, keys archive.Keys,
+) (logarchive.Link, error) {
 	sound, spoilt, err := line.Sound(ctx, l.to, keys)
 	if err != nil {
 		return logarchive.Link{}, err
 	}
-	for _, s := range spoilt {
-		warnOfSkipped(l.p.Stderr, s.Err)
+	for _, damaged := range spoilt {
+		warnOfSkipped(l.p.Stderr, damaged.Err)
 	}
 	line = &sound
-	tail, ok, err := line.Tail(ctx, l.to, keys)
+
+	tail, hasTail, err := line.Tail(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
 	}
-	last, err := line.Newest(ctx, l.to, keys)
+	newest, err := line.Newest(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
 	}
-	for _, m := range last {
-		if err := l.checkSameHistory(ctx, m); err != nil {
+	for _, manifest := range newest {
+		if err := l.checkSameHistory(ctx, manifest); err != nil {
 			return tail, err
 		}
 	}
-	if ok {
+
+	// If the archives stop short of the newest full backup, a minimal read shows whether the members
+	// still have the entries after them.
+	if hasTail {
 		_, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
-			AfterIndex: tail.Index, AfterTerm: tail.Term, ClusterId: l.result.ClusterID, Timeline: l.result.Timeline, MaxBytes: 1,
+			AfterIndex: tail.Index,
+			AfterTerm:  tail.Term,
+			ClusterId:  l.result.ClusterID,
+			Timeline:   l.result.Timeline,
+			MaxBytes:   1,
 		})
 		if err == nil || status.Code(err) != codes.FailedPrecondition {
 			return tail, err
 		}
 	}
+
 	end, err := line.End(ctx, l.to, keys)
-	if logarchive.Unusable(err) && !errors.Is(err, bucket.ErrUnreadable) && len(line.Fulls) > 1 {
+	unreadable := errors.Is(err, bucket.ErrUnreadable)
+	if logarchive.Unusable(err) && !unreadable && len(line.Fulls) > 1 {
+		// Fall back to the previous full backup.
 		warnOfSkipped(l.p.Stderr, err)
 		line.Fulls = line.Fulls[:len(line.Fulls)-1]
 		return l.resumePoint(ctx, line, keys)
 	}
-	if errors.Is(err, bucket.ErrUnreadable) { // The log is worth keeping, because the backup may become readable again.
+	if unreadable {
+		// The log is worth keeping, because the backup may become readable again.
 		warnOfSkipped(l.p.Stderr, err)
 		return logarchive.Link{Index: line.Fulls[len(line.Fulls)-1].Index}, nil
 	}
@@ -225,42 +268,60 @@ func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, key
 // checkSameHistory checks that a log archive matches the cluster's log. Indexes and terms are not
 // enough, because a copy of the cluster can have different entries at the same positions. The check
 // passes if the members no longer have the entries.
-func (l *logShipper) checkSameHistory(ctx context.Context, m archive.Manifest) error {
-	if m.Kind != archive.Log {
+func (l *logShipper) checkSameHistory(ctx context.Context, manifest archive.Manifest) error {
+	if manifest.Kind != archive.Log {
 		return nil
 	}
-	same, err := logarchive.Log(l.read).Has(ctx, m)
+
+	same, err := logarchive.Log(l.read).Has(ctx, manifest)
 	switch {
 	case status.Code(err) == codes.FailedPrecondition, errors.Is(err, logarchive.ErrGap):
 		return nil // If the missing entries are needed, a later read reports the error.
 	case same || err != nil:
 		return err
 	}
-	return cli.Exitf(cli.ExitRefused, "%s belongs to a different history of cluster %s, so nothing is written to %s. "+
-		"If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); "+
-		"otherwise use an empty destination", m.Name(), l.result.ClusterID, l.to)
+
+	return cli.Exitf(cli.ExitRefused,
+		"%s belongs to a different history of cluster %s, so nothing is written to %s. "+
+			"If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); "+
+			"otherwise use an empty destination",
+		manifest.Name(), l.result.ClusterID, l.to)
 }
 
 // read implements logarchive.Log by fetching entries from the cluster. It stops at the applied
 // index in the first response.
-func (l *logShipper) read(ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error) error {
+func (l *logShipper) read(
+	ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error,
+) error {
 	l.appliedIndex = 0
 	for bytes > 0 {
-		r, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
-			AfterIndex: end.Index, AfterTerm: end.Term, ClusterId: l.result.ClusterID, Timeline: l.result.Timeline,
+		resp, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
+			AfterIndex: end.Index,
+			AfterTerm:  end.Term,
+			ClusterId:  l.result.ClusterID,
+			Timeline:   l.result.Timeline,
 		})
 		if err != nil {
 			return err
 		}
-		l.lastResponse, l.appliedIndex = r, cmp.Or(l.appliedIndex, r.GetAppliedIndex())
-		for _, e := range r.GetEntries() {
-			if err := take(logarchive.Entry{Index: e.GetIndex(), Term: e.GetTerm(), Type: raft.LogType(e.GetType()), Data: e.GetData()}); err != nil {
+		l.lastResponse = resp
+		l.appliedIndex = cmp.Or(l.appliedIndex, resp.GetAppliedIndex())
+
+		for _, entry := range resp.GetEntries() {
+			err := take(logarchive.Entry{
+				Index: entry.GetIndex(),
+				Term:  entry.GetTerm(),
+				Type:  raft.LogType(entry.GetType()),
+				Data:  entry.GetData(),
+			})
+			if err != nil {
 				return err
 			}
-			end.Index, end.Term = e.GetIndex(), e.GetTerm()
-			bytes -= len(e.GetData())
+			end.Index, end.Term = entry.GetIndex(), entry.GetTerm()
+			bytes -= len(entry.GetData())
 		}
-		if len(r.GetEntries()) == 0 || end.Index >= l.appliedIndex {
+
+		if len(resp.GetEntries()) == 0 || end.Index >= l.appliedIndex {
 			break
 		}
 	}
@@ -269,21 +330,29 @@ func (l *logShipper) read(ctx context.Context, end logarchive.Link, bytes int, t
 
 // ship writes one archive with as many entries after end as fit, and returns the new end of the chain.
 func (l *logShipper) ship(ctx context.Context, end logarchive.Link) (logarchive.Link, error) {
-	s := logarchive.Shipper{To: l.to, Options: l.options, Log: l.read}
-	b, err := s.Collect(ctx, end)
-	if err != nil || b.Entries() == 0 {
+	shipper := logarchive.Shipper{To: l.to, Options: l.options, Log: l.read}
+	batch, err := shipper.Collect(ctx, end)
+	if err != nil || batch.Entries() == 0 {
 		return end, err
 	}
-	o, err := s.Put(ctx, b, archive.Manifest{
-		ClusterID: l.result.ClusterID, Timeline: l.result.Timeline, Created: l.p.Now().UTC(),
-		NodeID: l.lastResponse.GetNodeId(), Version: l.lastResponse.GetVersion(), FeatureLevel: l.lastResponse.GetFeatureLevel(),
+
+	written, err := shipper.Put(ctx, batch, archive.Manifest{
+		ClusterID:    l.result.ClusterID,
+		Timeline:     l.result.Timeline,
+		Created:      l.p.Now().UTC(),
+		NodeID:       l.lastResponse.GetNodeId(),
+		Version:      l.lastResponse.GetVersion(),
+		FeatureLevel: l.lastResponse.GetFeatureLevel(),
 	})
 	if err != nil {
-		return end, fmt.Errorf("the log is archived up to entry %d, but the next archive failed: %w", end.Index, err)
+		return end, fmt.Errorf(
+			"the log is archived up to entry %d, but the next archive failed: %w", end.Index, err)
 	}
-	l.result.Index, l.result.StateTime = o.Manifest.Index, o.Manifest.StateTime
-	l.result.Entries += o.Manifest.Entries
+
+	l.result.Index = written.Manifest.Index
+	l.result.StateTime = written.Manifest.StateTime
+	l.result.Entries += written.Manifest.Entries
 	l.result.Archives++
-	l.result.Bytes += o.Size
-	return logarchive.LinkOf(o.Manifest), nil
+	l.result.Bytes += written.Size
+	return logarchive.LinkOf(written.Manifest), nil
 }
