@@ -61,12 +61,12 @@ type Server struct {
 //
 // The server does not run on Windows, where Open always returns an error that matches
 // [errors.ErrUnsupported].
-func Open(ctx context.Context, c Config) (*Server, error) {
-	s, err := embedded.Open(ctx, embedded.Config(c))
+func Open(ctx context.Context, cfg Config) (*Server, error) {
+	server, err := embedded.Open(ctx, embedded.Config(cfg))
 	if err != nil {
 		return nil, err
 	}
-	return &Server{s}, nil
+	return &Server{server}, nil
 }
 
 // TB is the part of [testing.TB] that OpenTest uses.
@@ -81,16 +81,16 @@ type TB interface {
 // has no socket, and numbers its tasks from 1.
 func OpenTest(t TB) *Server {
 	t.Helper()
-	s, err := embedded.OpenTest(t.TempDir())
+	server, err := embedded.OpenTest(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
+		if err := server.Close(); err != nil {
 			t.Fatal(err)
 		}
 	})
-	return &Server{s}
+	return &Server{server}
 }
 
 // Client returns the program's client, which has full access. It is closed when the server stops.

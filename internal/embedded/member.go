@@ -38,136 +38,194 @@ const (
 )
 
 // start makes one attempt to start a server.
-func start(ctx context.Context, c settings) (*Server, error) {
-	s, _, err := host(ctx, c)
-	return s, err
+func start(ctx context.Context, settings settings) (*Server, error) {
+	hosted, _, err := host(ctx, settings)
+	return hosted, err
 }
 
 // host is like start, and also returns the member.
-func host(ctx context.Context, c settings) (*Server, *server.Server, error) {
-	config, err := c.member(ctx)
+func host(ctx context.Context, settings settings) (*Server, *server.Server, error) {
+	config, err := settings.member(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// ctx limits only the start, so the member runs with a context of its own.
 	running, stop := context.WithCancel(context.Background())
-	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan *server.Server, 1)
-	config.Node.OnPanic = s.finish // Run may never return after a panic
+	hosted := &Server{stop: stop, done: make(chan struct{})}
+	ready := make(chan *server.Server, 1)
+	config.Node.OnPanic = hosted.finish // Run may never return after a panic
+
 	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
-		if s.client, err = member.InProcessClient(c.Client); err != nil {
+		if hosted.client, err = member.InProcessClient(settings.Client); err != nil {
 			return err
 		}
-		s.handler = member.Handler
+		hosted.handler = member.Handler
 		if ctx.Err() == nil {
 			ready <- member
 		}
 		<-ctx.Done()
-		return s.client.Close()
+		return hosted.client.Close()
 	}
+
 	go func() {
 		member, err := server.New(running, config)
 		if err == nil {
 			err = member.Run(running)
 		}
-		s.finish(err)
+		hosted.finish(err)
 	}()
+
 	select {
 	case member := <-ready:
-		return s, member, nil
-	case <-s.done:
-		return nil, nil, s.err
+		return hosted, member, nil
+	case <-hosted.done:
+		return nil, nil, hosted.err
 	case <-ctx.Done():
-		return nil, nil, errors.Join(ctx.Err(), s.Close())
+		return nil, nil, errors.Join(ctx.Err(), hosted.Close())
 	}
 }
 
 // member returns the configuration of a single server without a Raft port that leaves the Go
 // runtime unchanged.
-func (c settings) member(ctx context.Context) (m server.Config, err error) {
+func (c settings) member(ctx context.Context) (config server.Config, err error) {
 	limit := cmp.Or(c.MemoryLimit, defaultMemoryLimit)
 	switch {
 	case c.Dir == "":
-		return m, errors.New("no data directory given: set Config.Dir")
+		return config, errors.New("no data directory given: set Config.Dir")
 	case limit < raftfsm.MinMemoryLimit:
-		return m, fmt.Errorf("the MemoryLimit is %d bytes, want at least 64 MiB", limit)
+		return config, fmt.Errorf("the MemoryLimit is %d bytes, want at least 64 MiB", limit)
 	case c.MaxFeatureLevel < 0:
-		return m, fmt.Errorf("the MaxFeatureLevel is %d, want a feature level, or 0 for no limit", c.MaxFeatureLevel)
+		return config, fmt.Errorf(
+			"the MaxFeatureLevel is %d, want a feature level, or 0 for no limit",
+			c.MaxFeatureLevel)
 	case c.BackupDir != "" && (c.BackupTo != nil || strings.Contains(c.BackupDir, "://")):
-		return m, errors.New("set either BackupDir to a path, or BackupTo to a bucket")
+		return config, errors.New("set either BackupDir to a path, or BackupTo to a bucket")
 	case c.BackupDir != "":
 		if c.BackupTo, err = bucket.OpenDir(c.BackupDir); err != nil {
-			return m, err
+			return config, err
 		}
 	}
+
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil { // the program may change its working directory
-		return m, err
+		return config, err
 	}
 	id, exists, err := store.LoadIdentity(c.Dir)
 	if err != nil {
-		return m, err
+		return config, err
 	}
-	m = server.Config{
+
+	config = server.Config{
 		Node: raftfsm.Config{
-			DataDir: c.Dir, NodeID: cmp.Or(id.NodeID, firstNodeID), RaftAddr: inprocess.Addr, Events: events, TaskIDsFromOne: c.forTest,
-			Memory: raftfsm.MemoryConfig{Limit: uint64(limit)}, SupportedLevel: c.supportedLevel,
+			DataDir:         c.Dir,
+			NodeID:          cmp.Or(id.NodeID, firstNodeID),
+			RaftAddr:        inprocess.Addr,
+			Events:          events,
+			TaskIDsFromOne:  c.forTest,
+			Memory:          raftfsm.MemoryConfig{Limit: uint64(limit)},
+			SupportedLevel:  c.supportedLevel,
 			MaxFeatureLevel: uint32(min(c.MaxFeatureLevel, math.MaxInt32)),
 		},
 		API: rpc.Config{
-			APIAddr: cmp.Or(c.APIAddr, inprocess.Addr), HTTPAddr: cmp.Or(c.HTTPAddr, inprocess.Addr), MemoryLimit: limit,
-			Surroundings: c.securityReport, Reword: fieldNames,
+			APIAddr:      cmp.Or(c.APIAddr, inprocess.Addr),
+			HTTPAddr:     cmp.Or(c.HTTPAddr, inprocess.Addr),
+			MemoryLimit:  limit,
+			Surroundings: c.securityReport,
+			Reword:       fieldNames,
 		},
-		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.forTest, RequireSocket: c.Join,
-		Logger: c.logger(), Insecure: c.Insecure,
+		Membership:    server.MembershipConfig{BootstrapExpect: 1},
+		Version:       version,
+		Socket:        !c.forTest,
+		RequireSocket: c.Join,
+		Logger:        c.logger(),
+		Insecure:      c.Insecure,
 	}
-	if err := c.secure(&m); err != nil || c.BackupTo == nil {
-		return m, err
+
+	if err := c.secure(&config); err != nil {
+		return config, err
 	}
-	m.Node.Archive = &raftfsm.ArchiveConfig{Bucket: c.BackupTo, Options: c.BackupOptions, Version: version}
-	m.Backups = &backup.Schedule{To: c.BackupTo, Archive: c.BackupOptions, Every: day, Policy: backup.Policy{Daily: 7, Weekly: 8, Moments: 7 * day}}
+	if c.BackupTo == nil {
+		return config, nil
+	}
+
+	c.addBackups(&config)
 	if exists { // a failing destination must not keep a server with data from starting
-		return m, nil
+		return config, nil
 	}
-	return m, c.BackupTo.Probe(ctx)
+	return config, c.BackupTo.Probe(ctx)
+}
+
+// addBackups configures daily backups and log archiving to c.BackupTo.
+func (c settings) addBackups(config *server.Config) {
+	config.Node.Archive = &raftfsm.ArchiveConfig{
+		Bucket:  c.BackupTo,
+		Options: c.BackupOptions,
+		Version: version,
+	}
+	config.Backups = &backup.Schedule{
+		To:      c.BackupTo,
+		Archive: c.BackupOptions,
+		Every:   day,
+		Policy:  backup.Policy{Daily: 7, Weekly: 8, Moments: 7 * day},
+	}
 }
 
 func (c settings) logger() *slog.Logger {
-	given := cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	warnings := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})
+	given := cmp.Or(c.Logger, slog.New(warnings))
 	return slog.New(fieldNameHandler{given.Handler()})
 }
 
 // secure loads the credentials, or checks that the ports need none.
-func (c settings) secure(m *server.Config) error {
-	for _, l := range c.securityReport().GetListeners() {
-		if _, _, err := net.SplitHostPort(l.GetAddress()); err != nil {
+func (c settings) secure(config *server.Config) error {
+	for _, listener := range c.securityReport().GetListeners() {
+		if _, _, err := net.SplitHostPort(listener.GetAddress()); err != nil {
 			return err
 		}
-		if l.GetReachable() && c.CredentialsDir == "" && !c.Insecure {
-			return fmt.Errorf("%s is not a loopback address: set CredentialsDir, or Insecure on a trusted network", l.GetAddress())
+		if listener.GetReachable() && c.CredentialsDir == "" && !c.Insecure {
+			return fmt.Errorf(
+				"%s is not a loopback address: set CredentialsDir, or Insecure on a trusted network",
+				listener.GetAddress())
 		}
 	}
+
 	if c.CredentialsDir == "" {
 		return nil
 	}
 	path := func(name string) string { return filepath.Join(c.CredentialsDir, name) }
-	files, certErr := cert.OpenMember(cert.Config{Cert: path("tls.crt"), Key: path("tls.key"), CA: path("ca.crt")})
+	files, certErr := cert.OpenMember(cert.Config{
+		Cert: path("tls.crt"),
+		Key:  path("tls.key"),
+		CA:   path("ca.crt"),
+	})
 	bootstrap, tokenErr := access.ReadBootstrap(path("token"))
+
 	// The file may contain only hashes, so the program gets a token of its own, which is never stored.
 	bootstrap.Token, _ = access.NewToken()
 	bootstrap.Hashes = append(bootstrap.Hashes, access.HashOf(bootstrap.Token))
-	m.Security, m.API.Bootstrap = &cert.Security{Files: files}, bootstrap
+
+	config.Security = &cert.Security{Files: files}
+	config.API.Bootstrap = bootstrap
 	return errors.Join(certErr, tokenErr)
 }
 
 // securityReport describes the ports and the backups for 'rowlock doctor security'.
 func (c settings) securityReport() *rowlockv1.GetSecurityResponse {
-	out := &rowlockv1.GetSecurityResponse{}
-	for _, l := range []*rowlockv1.Listener{{Port: "api", Address: c.APIAddr}, {Port: "http", Address: c.HTTPAddr}} {
-		if l.Address != "" {
-			l.Reachable = server.Reachable(l.Address)
-			out.Listeners = append(out.Listeners, l)
+	report := &rowlockv1.GetSecurityResponse{}
+	listeners := []*rowlockv1.Listener{
+		{Port: "api", Address: c.APIAddr},
+		{Port: "http", Address: c.HTTPAddr},
+	}
+	for _, listener := range listeners {
+		if listener.Address != "" {
+			listener.Reachable = server.Reachable(listener.Address)
+			report.Listeners = append(report.Listeners, listener)
 		}
 	}
+
 	if c.BackupTo != nil {
-		out.Copies = []*rowlockv1.StoredCopy{{Kind: "backups", Encrypted: len(c.BackupOptions.Recipients) > 0}}
+		encrypted := len(c.BackupOptions.Recipients) > 0
+		report.Copies = []*rowlockv1.StoredCopy{{Kind: "backups", Encrypted: encrypted}}
 	}
-	return out
+	return report
 }

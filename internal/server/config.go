@@ -25,39 +25,49 @@ type Config struct {
 
 	// Version is reported by the API and recorded in backups.
 	Version string
+
 	// Security enables TLS on all ports. Nil serves plaintext.
 	Security *cert.Security
+
 	// Reachable means that other machines can reach a port. Without authentication, New then returns
 	// ErrAuthRequired if the data directory was restored or has been served with authentication, and
 	// New or Run returns ErrJoinRequiresToken or ErrJoinRequiresCertificates instead of joining a
 	// cluster that requires them. Insecure overrides that, and erases the directory's record of it.
 	Reachable, Insecure bool
+
 	// Reload triggers an immediate reload of the certificate files. It may be nil.
 	Reload <-chan os.Signal
 
 	Membership MembershipConfig
+
 	// Backups is the backup schedule. Nil disables scheduled backups.
 	Backups *backup.Schedule
 	Audit   AuditConfig
+
 	// Memory sets the memory limit, overwriting Node.Memory, and tunes the garbage collector. Nil
 	// leaves both unchanged.
 	Memory *MemoryConfig
+
 	// Socket also serves the API and the dashboard on Unix sockets in the data directory, if they can
 	// be created there. With RequireSocket, New fails if they cannot.
 	Socket, RequireSocket bool
+
 	// AddProcessors raises GOMAXPROCS for the whole process if the machine has few cores.
 	AddProcessors bool
 
 	// ShutdownDelay is how long a stopping member keeps serving while it reports that it is not ready.
 	ShutdownDelay time.Duration
+
 	// OnReady, if set, runs once the member is ready, with the configuration of a client for it. It
 	// can run a worker: the API serves until it returns. An error stops the member.
 	OnReady func(ctx context.Context, s *Server, local client.Config) error
 
 	// Logger defaults to a logger that discards its output.
 	Logger *slog.Logger
+
 	// Now defaults to time.Now.
 	Now func() time.Time
+
 	// Network carries the connections of all ports, and those to other members and to webhooks. The
 	// default is TCP.
 	Network network.Network
@@ -67,17 +77,22 @@ type Config struct {
 type MembershipConfig struct {
 	// Join lists the API addresses of some or all members.
 	Join []string
+
 	// BootstrapExpect is the number of servers that bootstrap a cluster if Join finds none. Zero
 	// never bootstraps.
 	BootstrapExpect int
+
 	// Exposed is non-nil if the ports are unprotected. The server then refuses to bootstrap a new
 	// cluster, and returns this error. A member of an existing cluster only logs a warning.
 	Exposed error
+
 	// RaftReachable means that other machines can dial the Raft port. The server then waits for them
 	// before it bootstraps alone.
 	RaftReachable bool
+
 	// LeaveOnStop removes the member from the cluster during a graceful shutdown.
 	LeaveOnStop bool
+
 	// StatefulSet, if set, makes the membership follow its replica count.
 	StatefulSet *statefulset.Set
 }

@@ -33,86 +33,115 @@ type Server struct {
 // New opens the data directory and the listeners. With an empty directory it blocks until it has
 // found or bootstrapped a cluster, or ctx is cancelled. The caller must call Run, which releases
 // these resources when it returns.
-func New(ctx context.Context, c Config) (*Server, error) {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
+func New(ctx context.Context, cfg Config) (*Server, error) {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Now == nil {
-		c.Now = time.Now
+	if cfg.Now == nil {
+		cfg.Now = time.Now
 	}
-	if err := c.checkAuthRequired(); err != nil {
+	if err := cfg.checkAuthRequired(); err != nil {
 		return nil, err
 	}
-	s := &Server{config: c, credentials: memberCredentials{c.Security, c.API.Bootstrap.Token}, refused: make(chan error, 1)}
-	defer s.watchCertificates(ctx)() // certificates can be renewed while the member waits for its cluster
-	protectBackups(&c)
+
+	s := &Server{
+		config:      cfg,
+		credentials: memberCredentials{cfg.Security, cfg.API.Bootstrap.Token},
+		refused:     make(chan error, 1),
+	}
+
+	// Certificates can be renewed while the member waits for its cluster.
+	stopWatching := s.watchCertificates(ctx)
+	defer stopWatching()
+
+	protectBackups(&cfg)
 	registry := NewRegistry()
 	if err := s.openNode(ctx, registry); err != nil {
 		return nil, err
 	}
-	c.recordAuthRequired()
-	registry.MustRegister(c.Membership.bootstrapsAloneMetric(), c.archiveConfiguredMetric())
-	if err := attachBackups(&c, s.node, registry); err != nil {
+	cfg.recordAuthRequired()
+	registry.MustRegister(cfg.Membership.bootstrapsAloneMetric(), cfg.archiveConfiguredMetric())
+
+	if err := attachBackups(&cfg, s.node, registry); err != nil {
 		return nil, errors.Join(err, s.closeNode(ctx))
 	}
 	if err := s.openAPI(registry); err != nil {
 		return nil, errors.Join(err, s.closeNode(ctx))
 	}
-	if c.Membership.Exposed != nil {
-		c.warnExposed()
+
+	if cfg.Membership.Exposed != nil {
+		cfg.warnExposed()
 	}
 	return s, nil
 }
 
+// openNode opens the data directory and the Raft node. With an empty directory, it blocks until the
+// member has found or bootstrapped a cluster.
 func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (err error) {
-	c, m := &s.config, &s.config.Membership
+	cfg := &s.config
+	membership := &cfg.Membership
+	replicas := membership.StatefulSet
 	s.former = &founding.Former{
-		Join: m.Join, Expect: m.BootstrapExpect, Refuse: m.Exposed,
-		Late:    m.StatefulSet != nil && m.StatefulSet.Late(c.Node.NodeID, m.BootstrapExpect),
-		APIAddr: c.API.APIAddr, HTTPAddr: c.API.HTTPAddr, Version: c.Version, Logger: c.Logger, Security: c.Security, Network: c.Network,
+		Join:     membership.Join,
+		Expect:   membership.BootstrapExpect,
+		Refuse:   membership.Exposed,
+		Late:     replicas != nil && replicas.Late(cfg.Node.NodeID, membership.BootstrapExpect),
+		APIAddr:  cfg.API.APIAddr,
+		HTTPAddr: cfg.API.HTTPAddr,
+		Version:  cfg.Version,
+		Logger:   cfg.Logger,
+		Security: cfg.Security,
+		Network:  cfg.Network,
 	}
 	s.guardJoin()
-	node := c.Node
-	if c.AddProcessors {
+
+	node := cfg.Node
+	if cfg.AddProcessors {
 		addProcessors()
 	}
 	cpuquota.Set(cgroupCores(os.DirFS("/")))
-	if c.Memory != nil {
-		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
+	if cfg.Memory != nil {
+		s.memory = newMemoryTuner(*cfg.Memory, availableMemory(os.DirFS("/")), cfg.Logger)
 		node.Memory = s.memory.nodeConfig()
 	}
+
 	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return s.form(ctx, f) }
-	node.Security = c.Security
-	node.Logger = c.Logger
+	node.Security = cfg.Security
+	node.Logger = cfg.Logger
 	node.Registerer = registry
-	node.Now = c.Now
-	node.Network = c.Network
+	node.Now = cfg.Now
+	node.Network = cfg.Network
 	s.node, err = raftfsm.Open(node)
 	return err
 }
 
+// openAPI opens the listeners of the API and the dashboard. The node must be open.
 func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
-	c, api := &s.config, s.config.API
+	cfg := &s.config
+	api := cfg.API
 	if api.Dashboard, err = web.Handler(); err != nil {
 		return err
 	}
+
 	api.Node = s.node
-	api.AdvertiseHost = c.Node.AdvertiseHost
-	api.Version = c.Version
-	api.Security = c.Security
-	api.Logger = c.Logger
+	api.AdvertiseHost = cfg.Node.AdvertiseHost
+	api.Version = cfg.Version
+	api.Security = cfg.Security
+	api.Logger = cfg.Logger
 	api.Registerer = registry
 	api.Gatherer = registry
-	api.Now = c.Now
+	api.Now = cfg.Now
 	api.AgreedNow = s.node.Now
-	api.Network = c.Network
-	api.AlertNetwork = c.Network
-	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
-	api.Backups = backupStatus(c.Backups)
+	api.Network = cfg.Network
+	api.AlertNetwork = cfg.Network
+	api.ActivityFile = store.Dir(cfg.Node.DataDir).Activity()
+	api.Backups = backupStatus(cfg.Backups)
+
 	if api.Socket, s.dashboard, err = s.listenOnSockets(); err != nil {
 		return err
 	}
-	if s.api, err = rpc.New(api); err != nil && api.Socket != nil {
+	s.api, err = rpc.New(api)
+	if err != nil && api.Socket != nil {
 		return errors.Join(err, api.Socket.Close(), s.dashboard.Close())
 	}
 	return err
@@ -133,10 +162,12 @@ func (s *Server) APIAddr() string { return s.api.APIAddr() }
 
 // DashboardURL returns the address of the dashboard for a browser on the same host.
 func (s *Server) DashboardURL() string {
-	scheme, addr := "http", s.api.HTTPAddr()
+	scheme := "http"
 	if s.config.Security != nil {
 		scheme = "https"
 	}
+
+	addr := s.api.HTTPAddr()
 	if host, port, err := net.SplitHostPort(addr); err == nil && net.ParseIP(host).IsUnspecified() {
 		addr = net.JoinHostPort("localhost", port)
 	}
