@@ -10,7 +10,9 @@ import (
 
 // The packages store and raftfsm export these errors under the same names, and document them.
 var (
-	ErrUnknownOutcome  = errors.New("the outcome is unknown: leadership was lost while the command was being replicated")
+	// Errors of commands.
+	ErrUnknownOutcome = errors.New(
+		"the outcome is unknown: leadership was lost while the command was being replicated")
 	ErrOverloaded      = errors.New("too many commands are waiting to be replicated")
 	ErrTooLarge        = errors.New("too large for one log entry")
 	ErrNoMemory        = errors.New("not enough memory for new tasks")
@@ -18,15 +20,22 @@ var (
 	ErrTooManyHolds    = errors.New("too many holds and key limits in all queues")
 	ErrTooManyWeights  = errors.New("too many fair weights in all queues")
 	ErrStopped         = errors.New("this member is stopping")
-	ErrTooOld          = errors.New("this version is too old for the cluster")
-	ErrLevel           = errors.New("a member runs, or may run, a version that does not support this yet: see 'rowlock cluster members'")
-	ErrBadBackup       = errors.New("the backup cannot be restored")
-	ErrNoMember        = errors.New("no such member")
-	ErrMajority        = errors.New("the cluster would lose its majority")
-	ErrMemberExists    = errors.New("taken by another member")
-	ErrRefused         = errors.New("refused")
-	ErrNoSpace         = errors.New("no space left")
-	ErrLocked          = errors.New("data directory is locked")
+
+	// Errors of versions.
+	ErrTooOld = errors.New("this version is too old for the cluster")
+	ErrLevel  = errors.New(
+		"a member runs, or may run, a version that does not support this yet: see 'rowlock cluster members'")
+
+	// Errors of the cluster's administration.
+	ErrBadBackup    = errors.New("the backup cannot be restored")
+	ErrNoMember     = errors.New("no such member")
+	ErrMajority     = errors.New("the cluster would lose its majority")
+	ErrMemberExists = errors.New("taken by another member")
+	ErrRefused      = errors.New("refused")
+
+	// Errors of the data directory.
+	ErrNoSpace = errors.New("no space left")
+	ErrLocked  = errors.New("data directory is locked")
 )
 
 // NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader.
@@ -59,8 +68,10 @@ type CopyError struct {
 
 // Error names the running member and the remedies.
 func (e *CopyError) Error() string {
-	return fmt.Sprintf("member %s is already running at %s: to move it, stop it and then move its data directory; "+
-		"to run a copy as a separate cluster, use 'rowlock cluster recover' on the copy", e.NodeID, e.Address)
+	return fmt.Sprintf(
+		"member %s is already running at %s: to move it, stop it and then move its data directory; "+
+			"to run a copy as a separate cluster, use 'rowlock cluster recover' on the copy",
+		e.NodeID, e.Address)
 }
 
 // Unwrap returns ErrMemberExists.

@@ -16,6 +16,7 @@ const (
 	// LevelByKey is the level from which all servers find tasks by their unique keys. An older server
 	// would report a missing ID.
 	LevelByKey = 9
+
 	// LevelFailureHandlers adds failure handlers. An older server would ignore them.
 	LevelFailureHandlers = 10
 	// LevelFailureStreaks adds the field delay_requested of a journal write.
@@ -25,12 +26,14 @@ const (
 	// LevelStepValues adds the queue setting keep_step_values, and the value always of a journal
 	// write's field reopen.
 	LevelStepValues = 10
+
 	// LevelUnstarted adds the field unstarted of a release.
 	LevelUnstarted = 11
 	// LevelFairTime adds the queue setting fairness.
 	LevelFairTime = 11
 	// LevelBegunFirst adds the queue setting begun_first.
 	LevelBegunFirst = 11
+
 	// LevelBreakers adds the queue setting breaker.
 	LevelBreakers = 12
 	// LevelGiveUp adds the task option give_up_after. An older server would ignore it.

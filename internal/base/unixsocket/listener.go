@@ -31,6 +31,7 @@ func Listen(path, private string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	file, err := os.Lstat(first)
 	if err == nil {
 		err = os.Chmod(first, 0o600)
@@ -41,21 +42,25 @@ func Listen(path, private string) (net.Listener, error) {
 	if err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
+
 	inner.SetUnlinkOnClose(false)
-	return &listener{Listener: inner, close: sync.OnceValue(func() error {
-		if now, err := os.Lstat(path); err == nil && os.SameFile(file, now) { // after a failure, the next server may have replaced it
+	closeOnce := sync.OnceValue(func() error {
+		// After a failure, the next server may have replaced the socket with its own.
+		if current, err := os.Lstat(path); err == nil && os.SameFile(file, current) {
 			_ = os.Remove(path)
 		}
 		return inner.Close()
-	})}, nil
+	})
+	return &listener{Listener: inner, close: closeOnce}, nil
 }
 
 // IsUnfinished reports whether an entry of the private directory is a socket that Listen left there
 // when its process was killed.
-func IsUnfinished(e fs.DirEntry) bool {
-	return e.Type() == fs.ModeSocket && strings.Trim(e.Name(), "s") == ""
+func IsUnfinished(entry fs.DirEntry) bool {
+	return entry.Type() == fs.ModeSocket && strings.Trim(entry.Name(), "s") == ""
 }
 
+// listener gives each accepted connection an address, and removes the socket when it is closed.
 type listener struct {
 	net.Listener
 	close    func() error
@@ -69,7 +74,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return conn{c, address(l.accepted.Add(1))}, nil
+	number := l.accepted.Add(1)
+	return conn{Conn: c, addr: address(number)}, nil
 }
 
 // conn has an address of its own, because the API tells connections apart by address, and the peers
@@ -82,6 +88,7 @@ type conn struct {
 func (c conn) LocalAddr() net.Addr  { return c.addr }
 func (c conn) RemoteAddr() net.Addr { return c.addr }
 
+// address is the number of a connection, in the order of acceptance.
 type address uint64
 
 func (address) Network() string  { return Network }
