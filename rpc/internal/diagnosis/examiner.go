@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
@@ -38,7 +37,11 @@ var ScheduleVerdicts = []string{
 }
 
 func isUnhealthy(verdict string) bool {
-	return slices.Contains([]string{verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker, verdictStopped, verdictStuck}, verdict)
+	switch verdict {
+	case verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker, verdictStopped, verdictStuck:
+		return true
+	}
+	return false
 }
 
 const (
@@ -58,37 +61,47 @@ type Examiner struct {
 	unserved map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
 }
 
+// workKind is what a worker must accept in order to take a task, apart from its labels.
 type workKind struct {
 	queue, kind string
-	failure     bool
+	failure     bool // the task is a failure task
 }
 
 // NewExaminer returns an Examiner. Only the leader's keeper knows of paused workers; other members
 // report them as being at capacity.
-func NewExaminer(v *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool) *Examiner {
-	return &Examiner{explainer: explainer{v, keeper, reads}, now: max(now.UnixMicro(), v.Now())}
+func NewExaminer(
+	view *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool,
+) *Examiner {
+	return &Examiner{
+		explainer: explainer{View: view, keeper: keeper, reads: reads},
+		now:       max(now.UnixMicro(), view.Now()),
+	}
 }
 
 // liveTask returns a live task, without its errors if they may not be quoted.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
-	t, _ := e.View.Machine.Task(id)
-	if !e.reads(t.Queue) {
-		t.Errors = nil
+	subject, _ := e.View.Machine.Task(id)
+	if !e.reads(subject.Queue) {
+		subject.Errors = nil
 	}
-	return &t
+	return &subject
 }
 
 // noWorker returns why no connected worker can take a task, or nil if one can.
-func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
+func (e *Examiner) noWorker(subject *task.Task) *pb.Reason {
 	if e.unserved == nil {
-		e.sessions, e.unserved = e.View.Sessions(), map[workKind]*pb.Reason{}
+		e.sessions = e.View.Sessions()
+		e.unserved = map[workKind]*pb.Reason{}
 	}
-	key := workKind{t.Queue, t.Kind, t.Failure != nil}
-	if why, known := e.unserved[key]; known && len(t.Require) == 0 {
+
+	// The key omits labels, so the result for a task that requires some is not cached.
+	key := workKind{queue: subject.Queue, kind: subject.Kind, failure: subject.Failure != nil}
+	if why, known := e.unserved[key]; known && len(subject.Require) == 0 {
 		return why
 	}
-	_, why := fittingWorkers(e.sessions, t)
-	if len(t.Require) == 0 {
+
+	_, why := fittingWorkers(e.sessions, subject)
+	if len(subject.Require) == 0 {
 		e.unserved[key] = why
 	}
 	return why
@@ -97,43 +110,51 @@ func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
 // why returns the main reason that ExplainTask gives for a live task. It omits a pending task's
 // position, which is expensive to count. It also omits its breaker, which breaker.go judges
 // separately.
-func (e *Examiner) why(t *task.Task) *pb.Reason {
-	if _, suspended := e.View.Suspended(); suspended || t.State != task.Pending {
-		return e.explain(t)[0]
+func (e *Examiner) why(subject *task.Task) *pb.Reason {
+	if _, suspended := e.View.Suspended(); suspended || subject.State != task.Pending {
+		return e.explain(subject)[0]
 	}
-	if held := e.holdReasons(t); len(held) > 0 { // autoscalers ignore held tasks, so there may be no workers
+
+	// A hold comes first: autoscalers ignore held tasks, so it may be why there are no workers.
+	if held := e.holdReasons(subject); len(held) > 0 {
 		return held[0]
 	}
-	if none := e.noWorker(t); none != nil {
+	if none := e.noWorker(subject); none != nil {
 		return none
 	}
-	if held := e.limitReasons(t); len(held) > 0 {
-		return held[0]
+	if limits := e.limitReasons(subject); len(limits) > 0 {
+		return limits[0]
 	}
-	if paused := e.pausedWorkers(t); paused != nil {
+	if paused := e.pausedWorkers(subject); paused != nil {
 		return paused
 	}
-	if apart, _ := e.isolation(t); apart != nil {
+	if apart, _ := e.isolation(subject); apart != nil {
 		return apart
 	}
-	return &pb.Reason{Code: workersBusy, Message: "is waiting because the workers of queue " + t.Queue + " are at capacity"}
+
+	return &pb.Reason{
+		Code:    workersBusy,
+		Message: "is waiting because the workers of queue " + subject.Queue + " are at capacity",
+	}
 }
 
 // cause says briefly why a run's task is unfinished.
 func (e *Examiner) cause(id task.ID) string {
-	switch t := e.liveTask(id); t.State {
+	switch subject := e.liveTask(id); subject.State {
 	case task.None:
 		return "A run is unfinished"
 	case task.Running:
-		return "A run has been running on worker " + t.Worker + " for " + spanText(e.now-t.StartedAt)
+		elapsed := spanText(e.now - subject.StartedAt)
+		return "A run has been running on worker " + subject.Worker + " for " + elapsed
 	default:
-		return causeOf(e.why(t))
+		return causeOf(e.why(subject))
 	}
 }
 
 // causeOf turns the explanation of a task into a sentence that leads with the cause.
 func causeOf(why *pb.Reason) string {
-	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && (why.GetCode() == workersPaused || why.GetCode() == workersLimited) {
+	paused := why.GetCode() == workersPaused || why.GetCode() == workersLimited
+	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && paused {
 		return "The workers are paused because " + cause
 	}
 	if cause, ok := strings.CutPrefix(why.GetMessage(), "is waiting because "); ok {
@@ -145,21 +166,21 @@ func causeOf(why *pb.Reason) string {
 // FailureCause returns the cause of a live task's last failure.
 func (e *Examiner) FailureCause(id task.ID) string { return failureCause(e.liveTask(id)) }
 
-// failureCause returns the cause of a task's last failure. t is the zero value if the task has been
-// removed.
-func failureCause(t *task.Task) string {
+// failureCause returns the cause of a task's last failure. The subject is the zero value if the
+// task has been removed.
+func failureCause(subject *task.Task) string {
 	fallback := "A run failed"
 	switch {
-	case t.GaveUp() && filter.LastError(t) != "":
-		return "A run gave up: " + filter.ErrorSummary(filter.LastError(t))
-	case t.Reason == task.ReasonExpired:
-		return "A run " + expiryCause(t)
-	case t.Reason == task.ReasonPoison:
+	case subject.GaveUp() && filter.LastError(subject) != "":
+		return "A run gave up: " + filter.ErrorSummary(filter.LastError(subject))
+	case subject.Reason == task.ReasonExpired:
+		return "A run " + expiryCause(subject)
+	case subject.Reason == task.ReasonPoison:
 		return "The worker died during a run"
-	case t.State != task.DeadLetter && t.State != task.None:
+	case subject.State != task.DeadLetter && subject.State != task.None:
 		fallback = "An attempt failed"
 	}
-	return cmp.Or(filter.ErrorSummary(filter.LastError(t)), fallback)
+	return cmp.Or(filter.ErrorSummary(filter.LastError(subject)), fallback)
 }
 
 func capitalized(text string) string {
@@ -168,8 +189,8 @@ func capitalized(text string) string {
 }
 
 // spanText formats a duration for a reason.
-func spanText(d task.Duration) string {
-	length := time.Duration(d) * time.Microsecond
+func spanText(duration task.Duration) string {
+	length := time.Duration(duration) * time.Microsecond
 	if length < time.Second {
 		return length.Round(time.Millisecond).String()
 	}

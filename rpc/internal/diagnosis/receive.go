@@ -27,9 +27,11 @@ func (e explainer) queuedReceives(t *task.Task) []*pb.Reason {
 			}
 			mailbox := cmp.Or(entry.Mailbox, entry.Name)
 			if older, found := oldest[mailbox]; found {
-				return []*pb.Reason{{Code: "older_receive", Message: fmt.Sprintf(
+				text := fmt.Sprintf(
 					"has started the receive %q while %q still waits on mailbox %q, and the older one gets the next message; "+
-						"if the handler has abandoned it, that message is lost, so race a receive with 'first'", entry.Name, older, mailbox)}}
+						"if the handler has abandoned it, that message is lost, so race a receive with 'first'",
+					entry.Name, older, mailbox)
+				return []*pb.Reason{{Code: "older_receive", Message: text}}
 			}
 			oldest[mailbox] = entry.Name
 		}

@@ -12,6 +12,14 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
+// This file judges the health of a schedule.
+//
+// Each recent run (runs.go) and each lost or unfired tick (ticks.go) is judged on its own, and may
+// yield a finding. report then chooses the finding that becomes the verdict. Problems that have
+// ended are found too, because the alerts (watch.go) must not miss one that began and ended between
+// two examinations. An operator's acknowledgement (notes.go) covers the problems that began before
+// it.
+
 // maxInterval limits the default deadline to a day, so that the hung run of a monthly schedule is
 // not reported a month later.
 const maxInterval = 24 * 60 * usualWait
@@ -23,20 +31,25 @@ type finding struct {
 	since           task.Time
 	until           task.Time // when a success ended the problem, or 0
 	early           bool      // the run still has time, so this is only a remark
+
 	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline.
 	// stuckAt is when a run had been unable to reach its handler for a minute, as this member
 	// measured it, or 0. An acknowledgement is compared with both.
 	began, stuckAt task.Time
-	fingerprint    string // of the task's error; see Watch.Examine
+
+	fingerprint string // of the task's error; see Watch.Examine
 }
 
+// findingOf returns a finding whose reason is one formatted sentence.
 func findingOf(verdict string, id task.ID, format string, args ...any) *finding {
 	return &finding{verdict: verdict, task: id, reason: fmt.Sprintf(format, args...) + "."}
 }
 
 // problemOf returns a finding whose reason leads with the cause. The task and the effects follow in
 // parentheses.
-func problemOf(verdict string, since task.Time, id task.ID, cause string, effects ...string) *finding {
+func problemOf(
+	verdict string, since task.Time, id task.ID, cause string, effects ...string,
+) *finding {
 	if id != 0 {
 		effects = append([]string{"task " + id.String()}, effects...)
 	}
@@ -67,87 +80,131 @@ type scheduleExam struct {
 type ScheduleReport struct {
 	*pb.ScheduleHealth
 
-	problem *finding  // the main current problem, or else the one that ended last, of those that are not acknowledged; may be nil
+	// problem is the main current problem, or else the one that ended last, of those that are not
+	// acknowledged. It may be nil.
+	problem *finding
 	latest  task.Time // when the newest problem began
 	notes   task.ScheduleNotes
+
 	// acknowledged is the reason of the main problem, if all problems are acknowledged.
 	acknowledged string
 }
 
 // Schedule determines a schedule's health.
-func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits, notes: e.View.ScheduleNotes(s.Name)}
-	out := &pb.ScheduleHealth{UsualSeconds: message.Seconds(x.usual), RecentRuns: make([]*pb.ScheduleRun, len(x.periods))}
-	for i := range x.periods {
-		p := &x.periods[i]
-		out.RecentRuns[i] = x.view(p, e.now)
-		if out.GetLastRun() == nil && p.lost > 0 {
-			out.LostTicks += p.lost
-		} else if out.GetLastRun() == nil {
-			out.LastRun = x.view(p, e.now)
+func (e *Examiner) Schedule(schedule *task.Schedule, waits *Waits) ScheduleReport {
+	exam := scheduleExam{
+		Examiner: e,
+		pastRuns: e.past(schedule),
+		of:       schedule,
+		waits:    waits,
+		notes:    e.View.ScheduleNotes(schedule.Name),
+	}
+	health := &pb.ScheduleHealth{
+		UsualSeconds: message.Seconds(exam.usual),
+		RecentRuns:   make([]*pb.ScheduleRun, len(exam.periods)),
+	}
+
+	// The periods are newest first, so LostTicks counts the ticks since the last run.
+	for i := range exam.periods {
+		period := &exam.periods[i]
+		health.RecentRuns[i] = exam.view(period, e.now)
+		if health.GetLastRun() != nil {
+			continue
+		}
+		if period.lost > 0 {
+			health.LostTicks += period.lost
+		} else {
+			health.LastRun = exam.view(period, e.now)
 		}
 	}
-	if x.success.ID != 0 {
-		out.LastSuccess = x.view(&period{Run: x.success}, e.now)
+
+	if exam.success.ID != 0 {
+		health.LastSuccess = exam.view(&period{Run: exam.success}, e.now)
 	}
-	out.Slow = out.GetLastRun().GetSlow() || x.isSlow(&x.oldest, e.now)
-	return x.report(out)
+	health.Slow = health.GetLastRun().GetSlow() || exam.isSlow(&exam.oldest, e.now)
+	return exam.report(health)
 }
 
 // report adds the verdict to a schedule's health. A problem that is not acknowledged takes
 // precedence over those that are.
-func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
-	var current, acknowledged, early, ended *finding
-	var latest, began task.Time
-	for _, f := range x.problems() {
-		if f.early {
-			early = cmp.Or(early, f)
-			continue
-		}
-		began = max(began, f.began, f.stuckAt)
-		switch {
-		case f.isAcknowledged(&x.notes):
-			if f.until == 0 {
-				acknowledged = cmp.Or(acknowledged, f)
-			}
-			continue
-		case f.until == 0:
-			current = cmp.Or(current, f)
-		case ended == nil || f.until > ended.until:
-			ended = f
-		}
-		latest = max(latest, f.since, x.notes.Through+1)
-	}
-	f := cmp.Or(current, acknowledged)
-	if f != nil {
-		out.Unhealthy, out.LatestProblemAt = true, message.Timestamp(began)
+func (x *scheduleExam) report(health *pb.ScheduleHealth) ScheduleReport {
+	problems := x.summarizeProblems()
+	chosen := cmp.Or(problems.current, problems.acknowledged)
+	if chosen != nil {
+		health.Unhealthy = true
+		health.LatestProblemAt = message.Timestamp(problems.began)
 	} else {
-		f = x.noProblem()
-		if early != nil {
-			f.task, f.reason = early.task, f.reason+" "+early.reason
+		chosen = x.noProblem()
+		if problems.early != nil {
+			chosen.task = problems.early.task
+			chosen.reason += " " + problems.early.reason
 		}
 	}
-	out.Verdict = f.verdict
-	out.Reason = f.reason
-	out.Since = message.Timestamp(f.since)
-	out.Pause = viewNote(&x.notes.Pause)
-	report := ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest, notes: x.notes}
-	if f == acknowledged {
-		report.acknowledged = f.reason
-		out.Acknowledgement = viewNote(&x.notes.Acknowledgement)
-		out.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
+
+	health.Verdict = chosen.verdict
+	health.Reason = chosen.reason
+	health.Since = message.Timestamp(chosen.since)
+	health.Pause = viewNote(&x.notes.Pause)
+	report := ScheduleReport{
+		ScheduleHealth: health,
+		problem:        cmp.Or(problems.current, problems.ended),
+		latest:         problems.latest,
+		notes:          x.notes,
 	}
-	subject := f.task
+	if chosen == problems.acknowledged {
+		report.acknowledged = chosen.reason
+		health.Acknowledgement = viewNote(&x.notes.Acknowledgement)
+		health.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
+	}
+
+	// Leftover runs extend the reason, but do not change the verdict.
+	subject := chosen.task
 	for _, found := range [][]leftover{x.outdatedRuns(), x.retriesInPause()} {
 		if len(found) > 0 {
-			out.Reason += " " + capitalized(found[0].text) + "."
+			health.Reason += " " + capitalized(found[0].text) + "."
 			subject = cmp.Or(subject, found[0].task)
 		}
 	}
 	if subject != 0 {
-		out.TaskId = subject.String()
+		health.TaskId = subject.String()
 	}
 	return report
+}
+
+// problemSummary has the main finding of each class, or nil if the class has none.
+type problemSummary struct {
+	current      *finding // continues, and is not acknowledged
+	acknowledged *finding // continues, and is acknowledged
+	early        *finding // is only a remark
+	ended        *finding // ended last, of those that are not acknowledged
+
+	latest task.Time // when the newest problem that is not acknowledged began
+	began  task.Time // when any problem last got worse
+}
+
+// summarizeProblems sorts the schedule's problems into classes.
+func (x *scheduleExam) summarizeProblems() (summary problemSummary) {
+	for _, problem := range x.problems() {
+		if problem.early {
+			summary.early = cmp.Or(summary.early, problem)
+			continue
+		}
+
+		summary.began = max(summary.began, problem.began, problem.stuckAt)
+		switch {
+		case problem.isAcknowledged(&x.notes):
+			if problem.until == 0 {
+				summary.acknowledged = cmp.Or(summary.acknowledged, problem)
+			}
+			continue
+		case problem.until == 0:
+			summary.current = cmp.Or(summary.current, problem)
+		case summary.ended == nil || problem.until > summary.ended.until:
+			summary.ended = problem
+		}
+		summary.latest = max(summary.latest, problem.since, x.notes.Through+1)
+	}
+	return summary
 }
 
 // problems judges each run and tick on its own, so that none hides another. The result is in the
@@ -157,8 +214,10 @@ func (x *scheduleExam) problems() []*finding {
 		return nil
 	}
 	if x.of.Ended == task.EndedByFailures {
-		return []*finding{x.failure(verdictStopped, &x.outcome.Run, "the schedule stopped after "+CountOf(x.of.Failures, "failed run"))}
+		effect := "the schedule stopped after " + CountOf(x.of.Failures, "failed run")
+		return []*finding{x.failure(verdictStopped, &x.outcome.Run, effect)}
 	}
+
 	var found []*finding
 	if x.oldest.open {
 		found = append(found, x.judgeOpen(&x.oldest))
@@ -174,9 +233,12 @@ func (x *scheduleExam) problems() []*finding {
 			found = append(found, x.judgeOpen(p))
 		}
 	}
+
 	found = slices.DeleteFunc(found, func(f *finding) bool { return f == nil })
 	order := []string{verdictNoWorker, verdictBlocked, verdictFailing, verdictOverdue}
-	slices.SortStableFunc(found, func(a, b *finding) int { return slices.Index(order, a.verdict) - slices.Index(order, b.verdict) })
+	slices.SortStableFunc(found, func(a, b *finding) int {
+		return slices.Index(order, a.verdict) - slices.Index(order, b.verdict)
+	})
 	return found
 }
 
@@ -213,6 +275,7 @@ func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 		}
 		x.calendar = parsed
 	}
+
 	tick, _ := x.calendar.Tick(x.of.Name, after)
 	return tick
 }
@@ -227,18 +290,26 @@ func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 	return maxInterval
 }
 
-// judgeOpen judges an unfinished run.
+// judgeOpen judges an unfinished run. It returns nil if there is nothing to report, and an early
+// finding if the run is in trouble but still has time.
 func (x *scheduleExam) judgeOpen(run *period) *finding {
 	retrying, retryDue := x.overdueRetry(run)
-	held, failed := x.obstacle(&run.tasks), cmp.Or(run.tasks.Dead, retrying, run.tasks.Retrying)
+	held := x.obstacle(&run.tasks)
+	failed := cmp.Or(run.tasks.Dead, retrying, run.tasks.Retrying)
 	pastFirstMinute := x.age(&run.Run, x.now) >= usualWait
 	stuck := held != nil && pastFirstMinute && x.now-x.waits.heldSince(run) >= usualWait
 	late := x.isLate(&run.Run, x.now)
-	due := late || run.tasks.Dead != 0 || x.of.Policy.Deadline == 0 && (stuck || retrying != 0)
+
+	// A declared deadline replaces the minute for which a run may be stuck or retrying.
+	defaultDeadline := x.of.Policy.Deadline == 0
+	due := late || run.tasks.Dead != 0 || defaultDeadline && (stuck || retrying != 0)
+
 	var effects []string
 	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {
 		effects = append(effects, blocked)
 	}
+
+	// A failure is the cause, unless the run has lacked a worker for a minute.
 	switch {
 	case failed != 0 && (!stuck || held.verdict != verdictNoWorker):
 		held = &obstacle{verdictFailing, failed, failureCause(x.liveTask(failed))}
@@ -250,6 +321,7 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	if len(effects) > 0 && held.verdict != verdictNoWorker {
 		held.verdict = verdictBlocked
 	}
+
 	began := max(run.Nominal, x.lastFailure(run.ID, &run.tasks))
 	if late {
 		effects = append(effects, "the deadline has passed")
@@ -258,20 +330,23 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	if started, deadline := x.hungAttempt(run); started != 0 {
 		effects = append(effects, "an attempt has been running for "+spanText(x.now-started))
 		if deadline > x.notes.Acknowledgement.At {
-			began = max(began, deadline, run.tasks.LastFailure) // the next acknowledgement must cover the run's failures again
+			// The next acknowledgement must cover the run's failures again.
+			began = max(began, deadline, run.tasks.LastFailure)
 		}
 	}
-	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
-	f.early, f.began = !due, began
-	if x.of.Policy.Deadline == 0 {
+
+	problem := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
+	problem.early = !due
+	problem.began = began
+	if defaultDeadline {
 		if !x.View.RetriesAcknowledged(x.of.Name, run.ID) {
-			f.began = max(began, retryDue)
+			problem.began = max(began, retryDue)
 		}
 		if stuck {
-			f.stuckAt = x.waits.heldSince(run) + usualWait
+			problem.stuckAt = x.waits.heldSince(run) + usualWait
 		}
 	}
-	return f
+	return problem
 }
 
 // example returns the task that best explains why a run is unfinished.
@@ -295,23 +370,25 @@ func (x *scheduleExam) blockedTicks() string {
 }
 
 // judgeEnded judges a run that has ended.
-func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
+func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 	until := x.nextSuccess(run.ID, run.Ended)
 	switch {
 	case run.State == task.DeadLetter:
-		f = x.failure(verdictFailing, run)
+		problem = x.failure(verdictFailing, run)
 	case run.Superseded:
 		return x.judgeSuperseded(run)
 	case run.State != task.Completed, !x.endedLate(run, until):
 		return nil
 	case run.Retried:
-		return nil // it was judged while it was open or a dead letter, and its repair must not alert again
+		// The run was judged while it was open or a dead letter, and its repair must not alert again.
+		return nil
 	default:
-		f = problemOf(verdictOverdue, run.Nominal, 0, "A run took "+spanText(run.Ended-run.Created), "it succeeded after its deadline")
-		f.began = x.lateSince(run)
+		cause := "A run took " + spanText(run.Ended-run.Created)
+		problem = problemOf(verdictOverdue, run.Nominal, 0, cause, "it succeeded after its deadline")
+		problem.began = x.lateSince(run)
 	}
-	f.until = until
-	return f
+	problem.until = until
+	return problem
 }
 
 // endedLate reports whether a run's work was done after its deadline. A new definition does not
@@ -323,55 +400,69 @@ func (x *scheduleExam) endedLate(run *task.Run, done task.Time) bool {
 // judgeSuperseded judges a run that the overlap policy cancelled. It has missed its deadline unless
 // a later run succeeds by then, or an operator cancels a later run.
 func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
-	waiting, count := *run, 0
+	superseded := 0 // this run and later ones
 	for _, other := range x.ended {
 		switch {
 		case other.Superseded && other.ID >= run.ID:
-			count++
+			superseded++
 		case other.State == task.Cancelled && other.ID > run.ID:
 			return nil
 		}
 	}
+
+	// Earlier runs of the series may have been forgotten, so it may date from the last success.
+	waiting := *run
 	until := x.nextSuccess(run.ID, run.Ended)
-	if until == 0 && count >= task.KeptRuns { // earlier runs of the series may have been forgotten, so it may date from the last success
+	if until == 0 && superseded >= task.KeptRuns {
 		waiting.Nominal = min(run.Nominal, max(x.success.Ended, x.of.UpdatedAt))
 		waiting.Created = waiting.Nominal
 	}
 	if !x.endedLate(&waiting, cmp.Or(until, x.now)) {
 		return nil
 	}
-	held := &obstacle{verdict: verdictOverdue, cause: "A run did not finish before a later tick cancelled it"}
+
+	held := &obstacle{
+		verdict: verdictOverdue,
+		cause:   "A run did not finish before a later tick cancelled it",
+	}
 	if until == 0 {
 		held = cmp.Or(x.obstacle(&x.oldest.tasks), held)
 	}
-	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
-	f.until, f.began = until, x.lateSince(&waiting)
-	return f
+	problem := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
+	problem.until = until
+	problem.began = x.lateSince(&waiting)
+	return problem
 }
 
 // failure explains a run that ended as a dead letter.
 func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string) *finding {
-	id, tasks := run.ID, x.View.RunTasks(run.ID, run.Group)
+	tasks := x.View.RunTasks(run.ID, run.Group)
+	id := run.ID
 	if run.Group != task.NoGroup {
 		id = tasks.Dead
 	}
-	t := x.liveTask(id)
-	f := problemOf(verdict, run.Ended, id, failureCause(t), effects...)
-	t.Queue = cmp.Or(t.OriginQueue, t.Queue)
-	if t.Reason == task.ReasonExpired && !gaveUpAfterStart(t) && verdict == verdictFailing {
-		if why := x.noWorker(t); why != nil {
-			f = problemOf(verdictNoWorker, run.Ended, id, causeOf(why), passedLimit(t))
+	dead := x.liveTask(id)
+	problem := problemOf(verdict, run.Ended, id, failureCause(dead), effects...)
+
+	// A task that expired before it started may have lacked a worker in the queue that it came from.
+	dead.Queue = cmp.Or(dead.OriginQueue, dead.Queue)
+	if dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead) && verdict == verdictFailing {
+		if why := x.noWorker(dead); why != nil {
+			problem = problemOf(verdictNoWorker, run.Ended, id, causeOf(why), passedLimit(dead))
 		}
 	}
-	f.began = max(run.Ended, x.lastFailure(run.ID, &tasks)) // the dead letter may have been retried, and failed again
-	return f
+
+	// The dead letter may have been retried, and failed again.
+	problem.began = max(run.Ended, x.lastFailure(run.ID, &tasks))
+	return problem
 }
 
 // nextSuccess returns the first time, from the given time on, at which the run id or a later run
 // succeeded. It returns 0 if none has.
 func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
 	for _, run := range x.ended {
-		if run.State == task.Completed && run.ID >= id && run.Ended >= from && (at == 0 || run.Ended < at) {
+		succeeded := run.State == task.Completed && run.ID >= id && run.Ended >= from
+		if succeeded && (at == 0 || run.Ended < at) {
 			at = run.Ended
 		}
 	}
@@ -385,6 +476,7 @@ func (x *scheduleExam) noProblem() *finding {
 	if i := slices.IndexFunc(x.periods, func(p period) bool { return p.hasEnded() }); i >= 0 {
 		last = &x.periods[i]
 	}
+
 	switch {
 	case x.of.Paused:
 		return findingOf(verdictPaused, 0, "%s", noteText("The schedule is paused", &x.notes.Pause))
@@ -397,15 +489,20 @@ func (x *scheduleExam) noProblem() *finding {
 	case last.ID == 0:
 		return findingOf(verdictNew, 0, "The schedule has not run yet")
 	case last.Superseded:
-		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy", clock(last.Nominal))
+		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy",
+			clock(last.Nominal))
 	case last.State == task.Cancelled:
-		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted", clock(last.Nominal))
+		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted",
+			clock(last.Nominal))
 	case last.State != task.Completed:
-		return findingOf(verdictUnknown, 0, "The outcome of the run of %s is no longer known", clock(last.Nominal))
+		return findingOf(verdictUnknown, 0, "The outcome of the run of %s is no longer known",
+			clock(last.Nominal))
 	}
+
 	how := ""
 	if last.Retried {
 		how = " on a retry"
 	}
-	return findingOf(verdictOK, 0, "The run of %s succeeded%s after %s", clock(last.Nominal), how, spanText(last.duration(x.now)))
+	return findingOf(verdictOK, 0, "The run of %s succeeded%s after %s",
+		clock(last.Nominal), how, spanText(last.duration(x.now)))
 }

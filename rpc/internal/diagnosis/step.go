@@ -12,10 +12,14 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// This file has the parts of a task's explanation (task.go) that concern its journal: what a
+// suspended task waits for, which steps are failing, and what a retry would replay or repeat. A
+// function that continues an explanation returns a clause that starts with a semicolon, or "".
+
 // suspended describes the journal entries that a suspended task waits for.
-func (e explainer) suspended(t *task.Task) *pb.Reason {
+func (e explainer) suspended(subject *task.Task) *pb.Reason {
 	const limit = 5
-	entries, total, first := e.View.Awaited(t.ID, limit)
+	entries, total, first := e.View.Awaited(subject.ID, limit)
 	var texts []string
 	for i := range entries {
 		texts = append(texts, e.awaited(&entries[i]))
@@ -23,6 +27,7 @@ func (e explainer) suspended(t *task.Task) *pb.Reason {
 	if total > limit {
 		texts = append(texts, fmt.Sprintf("and %d more", total-limit))
 	}
+
 	text := "is waiting for "
 	switch {
 	case first:
@@ -31,61 +36,81 @@ func (e explainer) suspended(t *task.Task) *pb.Reason {
 		text += "all of: "
 	}
 	text += strings.Join(texts, ", ")
-	if t.Reason == task.ReasonWaitingForSignal { // the sender may have misspelled the name
-		for _, name := range e.View.UnexpectedSignals(t.ID, limit) {
+
+	if subject.Reason == task.ReasonWaitingForSignal { // the sender may have misspelled the name
+		for _, name := range e.View.UnexpectedSignals(subject.ID, limit) {
 			text += fmt.Sprintf("; it has received signal %q, which it is not waiting for", name)
 		}
 	}
-	return &pb.Reason{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}
+
+	return &pb.Reason{
+		Code:    subject.Reason.String(),
+		Message: text,
+		Until:   message.Timestamp(subject.RunAt),
+	}
 }
 
 // withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if
 // the task only sleeps. If that sleep is the step's backoff, the two are one reason, which keeps
 // the code of the state.
-func (e explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
-	failure, ok := t.FailingStep()
+func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*pb.Reason {
+	failure, ok := subject.FailingStep()
 	if !ok {
 		return reasons
 	}
-	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", failure.Step, times(int(failure.StepAttempt)), clock(failure.At))
+
+	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s",
+		failure.Step, times(int(failure.StepAttempt)), clock(failure.At))
 	var lastError string
 	if failure.Message != "" {
 		lastError = "; the last error was: " + filter.ErrorSummary(failure.Message)
 	}
 	failing := &pb.Reason{Code: "step_failing", Message: text + lastError}
-	if t.Reason != task.ReasonSleeping {
+	if subject.Reason != task.ReasonSleeping {
 		return append(reasons, failing)
 	}
-	if awaited, total, _ := e.View.Awaited(t.ID, 1); total != 1 || !awaited[0].BackoffOf(failure.Step) {
+
+	awaited, total, _ := e.View.Awaited(subject.ID, 1 /* limit */)
+	inBackoff := total == 1 && awaited[0].BackoffOf(failure.Step)
+	if !inBackoff {
 		return append([]*pb.Reason{failing}, reasons...)
 	}
-	next := "its next attempt is at " + clock(t.RunAt)
-	if givesUpFirst(t) {
+
+	next := "its next attempt is at " + clock(subject.RunAt)
+	if givesUpFirst(subject) {
 		next = "it " + givesUpInBackoff
 	}
 	text += "; " + next + lastError
-	return []*pb.Reason{{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}}
+	return []*pb.Reason{{
+		Code:    subject.Reason.String(),
+		Message: text,
+		Until:   message.Timestamp(subject.RunAt),
+	}}
 }
 
 // finalStepFailure continues the explanation of a dead letter with the last step that failed for
 // good after retries. The journal does not count a step's last attempt, so the count comes from the
 // errors of steps that directly precede the task's last error.
-func (e explainer) finalStepFailure(t *task.Task) string {
-	for i := len(t.Errors) - 2; i >= 0 && t.Errors[i].Step != ""; i-- {
-		failure := &t.Errors[i]
-		if entry, _ := e.View.NamedEntry(t.ID, task.EntryStep, failure.Step); entry.State == task.EntryFailed && entry.Attempt == 0 {
+func (e explainer) finalStepFailure(subject *task.Task) string {
+	for i := len(subject.Errors) - 2; i >= 0 && subject.Errors[i].Step != ""; i-- {
+		failure := &subject.Errors[i]
+		entry, _ := e.View.NamedEntry(subject.ID, task.EntryStep, failure.Step)
+		if entry.State == task.EntryFailed && entry.Attempt == 0 {
 			return fmt.Sprintf("; step %q failed %s", failure.Step, times(int(failure.StepAttempt)+1))
 		}
 	}
 	return ""
 }
 
+// awaited describes one entry that a task waits for.
 func (e explainer) awaited(entry *task.JournalEntry) string {
 	switch {
 	case entry.Kind == task.EntryChild && entry.Deadline != 0:
-		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)", entry.Name, entry.Child, clock(entry.Deadline))
+		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)",
+			entry.Name, entry.Child, clock(entry.Deadline))
 	case entry.Kind == task.EntryChild:
-		return fmt.Sprintf("child %q (task %s, which is %s)", entry.Name, entry.Child, e.View.LiveState(entry.Child))
+		return fmt.Sprintf("child %q (task %s, which is %s)",
+			entry.Name, entry.Child, e.View.LiveState(entry.Child))
 	case entry.Kind == task.EntrySleep:
 		return fmt.Sprintf("sleep %q to end at %s", entry.Name, clock(entry.Deadline))
 	case entry.Mailbox != "" && entry.Deadline != 0:
@@ -100,49 +125,58 @@ func (e explainer) awaited(entry *task.JournalEntry) string {
 
 // standingFailures continues the explanation of a failed task with the failures that a retry
 // replays, and the repairs, safest first.
-func (e explainer) standingFailures(t *task.Task) string {
+func (e explainer) standingFailures(subject *task.Task) string {
 	const limit = 3
-	failures, total := e.View.StandingFailures(t.ID, limit)
+	failures, total := e.View.StandingFailures(subject.ID, limit)
 	if total == 0 {
 		return ""
 	}
+
 	var text strings.Builder
 	for i := range failures {
 		text.WriteString("; " + standing(&failures[i]))
 	}
 	if total > limit {
-		fmt.Fprintf(&text, "; 'rowlock task steps %s' shows %s", t.ID, CountOf(total-limit, "earlier failure"))
+		fmt.Fprintf(&text, "; 'rowlock task steps %s' shows %s",
+			subject.ID, CountOf(total-limit, "earlier failure"))
 	}
+
 	flag := "--only-step"
 	if e.View.FeatureLevel() < task.LevelStepRules {
 		flag = "--from-step"
 	}
-	return fmt.Sprintf("%[1]s: use 'rowlock task retry %[2]s' to finish any work that is left, such as a compensation, or enqueue a new "+
-		"task to start over; the work after the failure stays in effect, so use 'rowlock task retry %[2]s %[3]s %[4]q' only if that work "+
-		"undid no earlier step", text.String(), t.ID, flag, failures[0].Name)
+	return fmt.Sprintf(
+		"%[1]s: use 'rowlock task retry %[2]s' to finish any work that is left, such as a compensation, "+
+			"or enqueue a new task to start over; the work after the failure stays in effect, "+
+			"so use 'rowlock task retry %[2]s %[3]s %[4]q' only if that work undid no earlier step",
+		text.String(), subject.ID, flag, failures[0].Name)
 }
 
 // stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such
 // as one whose value could not be stored.
-func (e explainer) stepRepair(t *task.Task) string {
-	for _, entry := range e.View.RetryProspects(t.ID, t.FinishedAt) {
+func (e explainer) stepRepair(subject *task.Task) string {
+	for _, entry := range e.View.RetryProspects(subject.ID, subject.FinishedAt) {
 		if entry.Reopened && entry.Run {
-			return fmt.Sprintf("; a retry runs step %[2]q again, and 'rowlock task complete-step %[1]s %[2]q --result VALUE' "+
-				"continues without running it", t.ID, entry.Name)
+			return fmt.Sprintf(
+				"; a retry runs step %[2]q again, and 'rowlock task complete-step %[1]s %[2]q --result VALUE' continues without running it",
+				subject.ID, entry.Name)
 		}
 	}
 	return ""
 }
 
 // childRepair continues the explanation of a dead letter with what a retry does about a child.
-func (e explainer) childRepair(t *task.Task) (text string) {
-	for _, entry := range e.View.RetryProspects(t.ID, t.FinishedAt) {
+func (e explainer) childRepair(subject *task.Task) (text string) {
+	for _, entry := range e.View.RetryProspects(subject.ID, subject.FinishedAt) {
 		switch {
 		case entry.Kind != task.EntryChild:
 		case entry.State == task.EntryDone:
-			text = fmt.Sprintf("; child %q has completed since, and 'rowlock task retry %s' continues with its result", entry.Name, t.ID)
+			text = fmt.Sprintf(
+				"; child %q has completed since, and 'rowlock task retry %s' continues with its result",
+				entry.Name, subject.ID)
 		case e.View.LiveState(entry.Child) == task.DeadLetter:
-			return fmt.Sprintf("; 'rowlock task retry %s' also retries child %q (task %s)", t.ID, entry.Name, entry.Child)
+			return fmt.Sprintf("; 'rowlock task retry %s' also retries child %q (task %s)",
+				subject.ID, entry.Name, entry.Child)
 		}
 	}
 	return text
@@ -150,89 +184,120 @@ func (e explainer) childRepair(t *task.Task) (text string) {
 
 // retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints
 // them when it retries a task.
-func (e explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
-	dead := t.State == task.DeadLetter
-	if dead && t.Reason == task.ReasonFailed && len(e.View.RetryProspects(t.ID, t.FinishedAt)) == 0 {
-		if f, _ := e.View.StandingFailures(t.ID, 1); len(f) > 0 && f[0].Next.Kind != task.NoEntry {
-			out = append(out, &pb.Reason{Code: "failure_stands", Message: fmt.Sprintf(
-				"is likely to fail again after a plain retry, which does not repeat %q", f[0].Name)})
+func (e explainer) retryWarnings(subject *task.Task) (reasons []*pb.Reason) {
+	dead := subject.State == task.DeadLetter
+	failedPermanently := dead && subject.Reason == task.ReasonFailed
+	if failedPermanently && len(e.View.RetryProspects(subject.ID, subject.FinishedAt)) == 0 {
+		failures, _ := e.View.StandingFailures(subject.ID, 1 /* limit */)
+		if len(failures) > 0 && failures[0].Next.Kind != task.NoEntry {
+			text := fmt.Sprintf("is likely to fail again after a plain retry, which does not repeat %q",
+				failures[0].Name)
+			reasons = append(reasons, &pb.Reason{Code: "failure_stands", Message: text})
 		}
 	}
-	if t.UniqueKey == "" || !dead && t.Reason != task.ReasonWaitingForSignal {
-		return out
+
+	// The other warning is for a task whose unique key has passed to another live task.
+	if subject.UniqueKey == "" || !dead && subject.Reason != task.ReasonWaitingForSignal {
+		return reasons
 	}
-	holder := e.View.KeyHolder(cmp.Or(t.OriginQueue, t.Queue), t.UniqueKey)
-	if state := e.View.LiveState(holder); holder == t.ID || state == task.None || state == task.DeadLetter {
-		return out
+	holder := e.View.KeyHolder(cmp.Or(subject.OriginQueue, subject.Queue), subject.UniqueKey)
+	state := e.View.LiveState(holder)
+	if holder == subject.ID || state == task.None || state == task.DeadLetter {
+		return reasons
 	}
-	text := fmt.Sprintf("has lost its unique key %q to task %s, which gets all new messages for that key", t.UniqueKey, holder)
+
+	text := fmt.Sprintf(
+		"has lost its unique key %q to task %s, which gets all new messages for that key",
+		subject.UniqueKey, holder)
 	if dead {
 		text += "; after a retry, both tasks run"
 	}
-	if t.Unreceived > 0 {
-		text += fmt.Sprintf("; this task keeps its %s", CountOf(t.Unreceived, "unreceived message"))
+	if subject.Unreceived > 0 {
+		text += fmt.Sprintf("; this task keeps its %s",
+			CountOf(subject.Unreceived, "unreceived message"))
 	}
-	return append(out, &pb.Reason{Code: "unique_key_lost", Message: text})
+	return append(reasons, &pb.Reason{Code: "unique_key_lost", Message: text})
 }
 
 // interruption continues the explanation of a cancelled task with the entries at which its handler
-// was told.
-func interruption(t *task.Task) string {
-	entries := t.Interrupted()
+// received the cancellation.
+func interruption(subject *task.Task) string {
+	entries := subject.Interrupted()
 	if len(entries) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("; its handler got the cancellation in place of %s %q", pb.JournalEntry_Kind(entries[0].Kind), entries[0].Name)
+
+	text := fmt.Sprintf("; its handler got the cancellation in place of %s %q",
+		pb.JournalEntry_Kind(entries[0].Kind), entries[0].Name)
 	if len(entries) > 1 {
-		text += fmt.Sprintf(" and %d more (see 'rowlock task steps %s')", len(entries)-1, t.ID)
+		text += fmt.Sprintf(" and %d more (see 'rowlock task steps %s')",
+			len(entries)-1, subject.ID)
 	}
 	return text
 }
 
 // standing says why a retry replays a failure.
-func standing(f *task.StandingFailure) string {
-	what := fmt.Sprintf("the failure of %q", f.Name)
-	if f.State == task.EntryTimedOut {
-		what = fmt.Sprintf("the timeout of %q", f.Name)
+func standing(failure *task.StandingFailure) string {
+	what := fmt.Sprintf("the failure of %q", failure.Name)
+	if failure.State == task.EntryTimedOut {
+		what = fmt.Sprintf("the timeout of %q", failure.Name)
 	}
+
 	switch {
-	case f.Undecided:
-		return fmt.Sprintf("a retry replays %s only if the handler does not reach the later entries without it", what)
-	case f.Next.Kind == task.NoEntry:
-		return fmt.Sprintf("a retry replays %s, because the handler may have started work that depends on it", what)
+	case failure.Undecided:
+		return fmt.Sprintf(
+			"a retry replays %s only if the handler does not reach the later entries without it",
+			what)
+	case failure.Next.Kind == task.NoEntry:
+		return fmt.Sprintf(
+			"a retry replays %s, because the handler may have started work that depends on it",
+			what)
 	}
-	return fmt.Sprintf("a retry replays %s, because the handler continued with %q", what, f.Next.Name)
+	return fmt.Sprintf("a retry replays %s, because the handler continued with %q",
+		what, failure.Next.Name)
 }
 
 // stepNotes returns the reasons that a task's graceful cancellation, mailboxes and missed steps add
 // in any state.
-func stepNotes(t *task.Task) (out []*pb.Reason) {
-	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
+func stepNotes(subject *task.Task) (reasons []*pb.Reason) {
+	cancellation := subject.Cancellation
+	if cancellation.Reason != task.NoReason && !subject.State.Finished() {
 		text := "is being cancelled, and its handler will be told at a step or wait outside a shield or a compensation"
-		if c.Delivered != 0 {
+		if cancellation.Delivered != 0 {
 			text = "is being cancelled, and its handler has not finished compensating"
 		}
-		if c.At != 0 && t.State != task.DeadLetter {
-			text += "; it is cancelled at " + clock(c.At) + " at the latest"
+		if cancellation.At != 0 && subject.State != task.DeadLetter {
+			text += "; it is cancelled at " + clock(cancellation.At) + " at the latest"
 		}
-		out = append(out, &pb.Reason{Code: "cancelling", Message: text, Until: message.Timestamp(c.At)})
+		reasons = append(reasons, &pb.Reason{
+			Code:    "cancelling",
+			Message: text,
+			Until:   message.Timestamp(cancellation.At),
+		})
 	}
-	if t.CompensationUnfinished() {
-		out = append(out, &pb.Reason{Code: "compensation_unfinished", Message: fmt.Sprintf(
-			"has an unfinished compensation: 'rowlock task retry %s' continues it", t.ID)})
+
+	if subject.CompensationUnfinished() {
+		text := fmt.Sprintf("has an unfinished compensation: 'rowlock task retry %s' continues it",
+			subject.ID)
+		reasons = append(reasons, &pb.Reason{Code: "compensation_unfinished", Message: text})
 	}
-	if t.Unreceived > 0 {
-		out = append(out, &pb.Reason{Code: "unreceived", Message: fmt.Sprintf(
-			"has %s that its handler has not received: see 'rowlock task steps %s'", CountOf(t.Unreceived, "message"), t.ID)})
+
+	if subject.Unreceived > 0 {
+		text := fmt.Sprintf("has %s that its handler has not received: see 'rowlock task steps %s'",
+			CountOf(subject.Unreceived, "message"), subject.ID)
+		reasons = append(reasons, &pb.Reason{Code: "unreceived", Message: text})
 	}
-	if len(t.MissedSteps) > 0 {
-		names := make([]string, len(t.MissedSteps))
-		for i, name := range t.MissedSteps {
+
+	if len(subject.MissedSteps) > 0 {
+		names := make([]string, len(subject.MissedSteps))
+		for i, name := range subject.MissedSteps {
 			names[i] = strconv.Quote(name)
 		}
-		out = append(out, &pb.Reason{Code: "missed_steps", Message: fmt.Sprintf(
+		text := fmt.Sprintf(
 			"has recorded steps that its handler did not reach when it last suspended or completed: %s; "+
-				"if a deploy renamed a step, it runs again under its new name", strings.Join(names, ", "))})
+				"if a deploy renamed a step, it runs again under its new name",
+			strings.Join(names, ", "))
+		reasons = append(reasons, &pb.Reason{Code: "missed_steps", Message: text})
 	}
-	return out
+	return reasons
 }

@@ -16,6 +16,14 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// This file explains why a task is not running, for ExplainTask and for the health of queues and
+// schedules (examiner.go).
+//
+// An explanation is a list of reasons, most important first. A reason has a code for programs, and
+// a message that completes a sentence that starts with "Task X". explainState gives the reasons for
+// the task's state, and explain adds those that can apply in several states. The reasons that
+// concern the journal are in step.go.
+
 // maxPosition limits how far a task's position in its queue is counted.
 const maxPosition = 100_000
 
@@ -42,127 +50,165 @@ type explainer struct {
 }
 
 // Task returns at least one reason why a task is not running, most important first.
-func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task, reads func(queue string) bool) []*pb.Reason {
-	e := explainer{v, keeper, reads}
-	return append(e.explain(t), e.queuedReceives(t)...)
+func Task(
+	view *raftfsm.View, keeper *session.Keeper, subject *task.Task, reads func(queue string) bool,
+) []*pb.Reason {
+	e := explainer{View: view, keeper: keeper, reads: reads}
+	return append(e.explain(subject), e.queuedReceives(subject)...)
 }
 
-// explain returns at least one reason, most important first. Each message completes a sentence that
-// starts with "Task X".
-func (e explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := e.withBreaker(t, e.withFailingStep(t, e.explainState(t)))
-	reasons = slices.Concat(reasons, lostLeases(t), stepNotes(t), e.retryWarnings(t), comingGiveUp(t))
-	why, suspended := e.View.Suspended()
-	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
+// explain returns at least one reason, most important first.
+func (e explainer) explain(subject *task.Task) []*pb.Reason {
+	reasons := e.explainState(subject)
+	reasons = e.withFailingStep(subject, reasons)
+	reasons = e.withBreaker(subject, reasons)
+	reasons = slices.Concat(
+		reasons,
+		lostLeases(subject),
+		stepNotes(subject),
+		e.retryWarnings(subject),
+		comingGiveUp(subject),
+	)
+
+	suspension, suspended := e.View.Suspended()
+	ended := subject.State.Finished() || subject.State == task.DeadLetter
+	if !suspended || ended || subject.State == task.Running {
 		return reasons
 	}
-	text := "is waiting because the cluster has been suspended since " + clock(why.Since)
-	if why.Why != "" {
-		text += " (" + why.Why + ")"
+
+	text := "is waiting because the cluster has been suspended since " + clock(suspension.Since)
+	if suspension.Why != "" {
+		text += " (" + suspension.Why + ")"
 	}
+	text += ": run 'rowlock cluster resume' to continue"
+
 	// Workers may be idle during a suspension.
 	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool { return r.GetCode() == workersBusy })
-	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text + ": run 'rowlock cluster resume' to continue"}}, reasons...)
+	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text}}, reasons...)
 }
 
-func (e explainer) explainState(t *task.Task) []*pb.Reason {
-	if t.Reason.Suspended() {
-		return []*pb.Reason{e.suspended(t)}
+// explainState returns at least one reason why a task is in its current state.
+func (e explainer) explainState(subject *task.Task) []*pb.Reason {
+	if subject.Reason.Suspended() {
+		return []*pb.Reason{e.suspended(subject)}
 	}
-	switch t.State {
+
+	switch subject.State {
 	case task.Scheduled:
-		r := explainScheduled(t)
-		if t.Failures > 0 {
-			r.Message += e.standingFailures(t)
+		delay := explainScheduled(subject)
+		if subject.Failures > 0 {
+			delay.Message += e.standingFailures(subject)
 		}
-		if paused := e.pausedWorkers(t); paused != nil {
-			return append([]*pb.Reason{r, paused}, e.holdReasons(t)...)
+
+		if paused := e.pausedWorkers(subject); paused != nil {
+			return append([]*pb.Reason{delay, paused}, e.holdReasons(subject)...)
 		}
-		return append([]*pb.Reason{r}, e.holdReasons(t)...)
+		return append([]*pb.Reason{delay}, e.holdReasons(subject)...)
 	case task.Blocked:
-		if f := t.Failure; f != nil && f.WaitingForQueue != "" {
-			return []*pb.Reason{{Code: "blocked", Message: fmt.Sprintf(
+		if failure := subject.Failure; failure != nil && failure.WaitingForQueue != "" {
+			text := fmt.Sprintf(
 				"reports the failure of task %s, and waits for room in queue %s, which is full, is draining or cannot be created",
-				f.ID, f.WaitingForQueue)}}
+				failure.ID, failure.WaitingForQueue)
+			return []*pb.Reason{{Code: "blocked", Message: text}}
 		}
-		return append([]*pb.Reason{{Code: "blocked", Message: e.parents(t)}}, e.holdReasons(t)...)
+		blocked := &pb.Reason{Code: "blocked", Message: e.parents(subject)}
+		return append([]*pb.Reason{blocked}, e.holdReasons(subject)...)
 	case task.Running:
-		return []*pb.Reason{e.running(t)}
+		return []*pb.Reason{e.running(subject)}
 	case task.Completed, task.Cancelled:
-		return []*pb.Reason{explainFinished(t)}
+		return []*pb.Reason{explainFinished(subject)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: e.explainDead(t) + e.stepRepair(t) + e.childRepair(t) + e.standingFailures(t)}}
+		text := e.explainDead(subject)
+		text += e.stepRepair(subject)
+		text += e.childRepair(subject)
+		text += e.standingFailures(subject)
+		return []*pb.Reason{{Code: "dead_letter", Message: text}}
 	default:
-		return e.pending(t)
+		return e.pending(subject)
 	}
 }
 
 // lostLeases reports the leases of an unfinished task that ended without an outcome.
-func lostLeases(t *task.Task) []*pb.Reason {
-	if t.LostLeases == 0 || t.State.Finished() || t.State == task.DeadLetter {
+func lostLeases(subject *task.Task) []*pb.Reason {
+	if subject.LostLeases == 0 || subject.State.Finished() || subject.State == task.DeadLetter {
 		return nil
 	}
-	return []*pb.Reason{{Code: "lost_leases", Message: fmt.Sprintf(
+	text := fmt.Sprintf(
 		"lost %s, because a worker died or reported no outcome; it becomes a dead letter after losing %d",
-		CountOf(uint32(t.LostLeases), "lease"), task.MaxLostLeases(t.MaxWorkerDeaths))}}
+		CountOf(uint32(subject.LostLeases), "lease"), task.MaxLostLeases(subject.MaxWorkerDeaths))
+	return []*pb.Reason{{Code: "lost_leases", Message: text}}
 }
 
-func explainScheduled(t *task.Task) *pb.Reason {
-	r := &pb.Reason{Code: "delayed", Until: message.Timestamp(t.RunAt)}
-	r.Message = "is delayed until " + clock(t.RunAt)
-	if t.Failures > 0 {
-		r.Code = "retry_backoff"
-		r.Message = fmt.Sprintf("failed %s of at most %d and %s", times(int(t.Failures)), t.MaxAttempts, nextRetry(t))
-		if n := len(t.Errors); n > 0 {
-			r.Message += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
+// explainScheduled describes the delay or the backoff of a scheduled task.
+func explainScheduled(subject *task.Task) *pb.Reason {
+	reason := &pb.Reason{Code: "delayed", Until: message.Timestamp(subject.RunAt)}
+	reason.Message = "is delayed until " + clock(subject.RunAt)
+
+	if subject.Failures > 0 {
+		reason.Code = "retry_backoff"
+		reason.Message = fmt.Sprintf("failed %s of at most %d and %s",
+			times(int(subject.Failures)), subject.MaxAttempts, nextRetry(subject))
+		if n := len(subject.Errors); n > 0 {
+			summary := filter.ErrorSummary(subject.Errors[n-1].Message)
+			reason.Message += fmt.Sprintf("; the last error was: %s", summary)
 		}
 	}
-	if t.Unreached.Reason != "" {
-		r.Message += "; a worker postponed it without using an attempt, because " + t.Unreached.Reason
+
+	if subject.Unreached.Reason != "" {
+		reason.Message += "; a worker postponed it without using an attempt, because " +
+			subject.Unreached.Reason
 	}
-	return r
+	return reason
 }
 
 // nextRetry says what follows a task's backoff.
-func nextRetry(t *task.Task) string {
+func nextRetry(subject *task.Task) string {
 	const byTick = "; with the default retry policy, its schedule's next tick can retry it and add an attempt"
 	switch {
-	case givesUpFirst(t) && t.Schedule != "":
-		return givesUpInBackoff + " at " + clock(t.RunAt) + byTick
-	case givesUpFirst(t):
-		return givesUpInBackoff + " at " + clock(t.RunAt)
-	case t.Schedule != "":
-		return "will be retried at " + clock(t.RunAt) + " at the latest" + byTick
+	case givesUpFirst(subject) && subject.Schedule != "":
+		return givesUpInBackoff + " at " + clock(subject.RunAt) + byTick
+	case givesUpFirst(subject):
+		return givesUpInBackoff + " at " + clock(subject.RunAt)
+	case subject.Schedule != "":
+		return "will be retried at " + clock(subject.RunAt) + " at the latest" + byTick
 	default:
-		return "will be retried at " + clock(t.RunAt)
+		return "will be retried at " + clock(subject.RunAt)
 	}
 }
 
 // parents describes the tasks that a blocked task waits for, and their states.
-func (e explainer) parents(t *task.Task) string {
+func (e explainer) parents(subject *task.Task) string {
 	const limit = 5
-	if len(t.DependsOn) == 0 {
+	if len(subject.DependsOn) == 0 {
 		return "is waiting for other tasks"
 	}
+
 	var texts []string
-	for _, id := range t.DependsOn[:min(len(t.DependsOn), limit)] {
-		texts = append(texts, e.parent(t, id))
+	for _, id := range subject.DependsOn[:min(len(subject.DependsOn), limit)] {
+		texts = append(texts, e.parent(subject, id))
 	}
-	if n := len(t.DependsOn) - limit; n > 0 {
+	if n := len(subject.DependsOn) - limit; n > 0 {
 		texts = append(texts, fmt.Sprintf("and for %s more", CountOf(n, "task")))
 	}
 	return "is waiting for " + strings.Join(texts, ", ")
 }
 
-func (e explainer) parent(t *task.Task, id task.ID) string {
-	ends := map[task.EdgeWhen]string{task.OnSuccess: "complete", task.OnFailure: "fail", task.OnAny: "end"}
+// parent describes one of the tasks that a blocked task waits for.
+func (e explainer) parent(subject *task.Task, id task.ID) string {
+	ends := map[task.EdgeWhen]string{
+		task.OnSuccess: "complete",
+		task.OnFailure: "fail",
+		task.OnAny:     "end",
+	}
 	when := task.OnSuccess
-	for _, edge := range t.Parents {
+	for _, edge := range subject.Parents {
 		if edge.Parent == id {
 			when = edge.When
 		}
 	}
-	name, state := id.String(), "deleted"
+
+	name := id.String()
+	state := "deleted"
 	if parent, ok, err := e.View.Task(id); err == nil && ok {
 		state = parent.State.String()
 		if parent.Ref != "" {
@@ -172,64 +218,78 @@ func (e explainer) parent(t *task.Task, id task.ID) string {
 	return fmt.Sprintf("task %s to %s (it is %s)", name, ends[when], state)
 }
 
-func (e explainer) running(t *task.Task) *pb.Reason {
-	r := &pb.Reason{Code: "running", Until: message.Timestamp(t.Deadline)}
-	r.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
-		t.Worker, clock(t.StartedAt), t.Attempt, t.LastAttempt())
-	if beat := e.keeper.LastBeat(t.Session); !beat.IsZero() {
-		r.Message += fmt.Sprintf("; the worker's last heartbeat was at %s", clock(beat.UnixMicro()))
+// running describes the current attempt of a running task.
+func (e explainer) running(subject *task.Task) *pb.Reason {
+	reason := &pb.Reason{Code: "running", Until: message.Timestamp(subject.Deadline)}
+	reason.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
+		subject.Worker, clock(subject.StartedAt), subject.Attempt, subject.LastAttempt())
+
+	if beat := e.keeper.LastBeat(subject.Session); !beat.IsZero() {
+		reason.Message += fmt.Sprintf("; the worker's last heartbeat was at %s",
+			clock(beat.UnixMicro()))
 	}
-	if t.Progress.At != 0 {
-		r.Message += fmt.Sprintf("; it was at %d%% at %s", t.Progress.Percent, clock(t.Progress.At))
+	if subject.Progress.At != 0 {
+		reason.Message += fmt.Sprintf("; it was at %d%% at %s",
+			subject.Progress.Percent, clock(subject.Progress.At))
 	}
-	if e.View.IsStopping(t.ID) {
-		r.Message += fmt.Sprintf("; a later tick of schedule %s has asked it to stop under the overlap policy", t.Schedule)
+	if e.View.IsStopping(subject.ID) {
+		reason.Message += fmt.Sprintf(
+			"; a later tick of schedule %s has asked it to stop under the overlap policy",
+			subject.Schedule)
 	}
-	return r
+	return reason
 }
 
-func explainFinished(t *task.Task) *pb.Reason {
+// explainFinished says how and when a completed or cancelled task ended.
+func explainFinished(subject *task.Task) *pb.Reason {
 	text := "was cancelled"
 	switch {
-	case t.State == task.Completed:
+	case subject.State == task.Completed:
 		text = "completed"
-	case t.Reason == task.ReasonSuperseded:
-		text += " by a later tick of schedule " + t.Schedule + " (under the overlap policy, or because its kind or payload was outdated)"
-	case t.Reason == task.ReasonReplaced:
+	case subject.Reason == task.ReasonSuperseded:
+		text += " by a later tick of schedule " + subject.Schedule +
+			" (under the overlap policy, or because its kind or payload was outdated)"
+	case subject.Reason == task.ReasonReplaced:
 		text = "was replaced by a newer task with the same unique key"
-	case t.Reason == task.ReasonParentCancelled:
-		text += fmt.Sprintf(" with or by its parent, task %s,", t.SpawnedBy)
-	case t.Reason == task.ReasonExpired:
-		text = expiryCause(t) + ", and " + text
-	case t.Reason == task.ReasonGraceExpired:
+	case subject.Reason == task.ReasonParentCancelled:
+		text += fmt.Sprintf(" with or by its parent, task %s,", subject.SpawnedBy)
+	case subject.Reason == task.ReasonExpired:
+		text = expiryCause(subject) + ", and " + text
+	case subject.Reason == task.ReasonGraceExpired:
 		text = "did not finish compensating within its grace period, and " + text
-	case t.Reason == task.ReasonNotNeeded:
+	case subject.Reason == task.ReasonNotNeeded:
 		text = "was not needed, because the task whose failure it handles completed, and " + text
-	case t.Reason == task.ReasonDependency:
+	case subject.Reason == task.ReasonDependency:
 		text = "depends on a task that can no longer complete, and " + text
 	}
-	return &pb.Reason{Code: "finished", Message: text + " at " + clock(t.FinishedAt) + interruption(t)}
+
+	text += " at " + clock(subject.FinishedAt) + interruption(subject)
+	return &pb.Reason{Code: "finished", Message: text}
 }
 
 // failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that
 // is unknown.
-func (e explainer) failedParent(t *task.Task) string {
-	if t.Reason != task.ReasonDependency {
+func (e explainer) failedParent(subject *task.Task) string {
+	if subject.Reason != task.ReasonDependency {
 		return ""
 	}
-	whens := map[task.ID]task.EdgeWhen{}
-	for _, edge := range t.Parents {
-		whens[edge.Parent] = edge.When
+
+	conditions := map[task.ID]task.EdgeWhen{}
+	for _, edge := range subject.Parents {
+		conditions[edge.Parent] = edge.When
 	}
-	for _, p := range e.View.Parents(t.ID) {
-		if whens[p.ID] != task.OnSuccess || p.State == task.Completed {
+
+	for _, parent := range e.View.Parents(subject.ID) {
+		if conditions[parent.ID] != task.OnSuccess || parent.State == task.Completed {
 			continue
 		}
-		name, state := p.ID.String(), p.State.String()
-		if p.Ref != "" {
-			name += fmt.Sprintf(" %q", p.Ref)
+
+		name := parent.ID.String()
+		if parent.Ref != "" {
+			name += fmt.Sprintf(" %q", parent.Ref)
 		}
-		if p.State == task.None {
+		state := parent.State.String()
+		if parent.State == task.None {
 			state = "deleted"
 		}
 		return fmt.Sprintf("depends on task %s (%s)", name, state)
@@ -237,42 +297,49 @@ func (e explainer) failedParent(t *task.Task) string {
 	return ""
 }
 
-func (e explainer) explainDead(t *task.Task) string {
+// explainDead says why a task became a dead letter.
+func (e explainer) explainDead(subject *task.Task) string {
 	why := "ended without success"
-	switch t.Reason {
+	switch subject.Reason {
 	case task.ReasonFailed:
 		why = "failed permanently, as reported by its worker,"
 	case task.ReasonExhausted:
-		why = fmt.Sprintf("failed %s, which is its maximum,", times(int(t.Failures)))
+		why = fmt.Sprintf("failed %s, which is its maximum,", times(int(subject.Failures)))
 	case task.ReasonExpired:
-		why = expiryCause(t)
+		why = expiryCause(subject)
 	case task.ReasonPoison:
-		why = fmt.Sprintf("was running when %s died", CountOf(uint32(t.WorkerDeaths), "worker"))
-		if t.LostLeases >= task.MaxLostLeases(t.MaxWorkerDeaths) {
-			why = fmt.Sprintf("was leased %s without an outcome, which is its maximum,", times(int(t.LostLeases)))
+		why = fmt.Sprintf("was running when %s died", CountOf(uint32(subject.WorkerDeaths), "worker"))
+		if subject.LostLeases >= task.MaxLostLeases(subject.MaxWorkerDeaths) {
+			why = fmt.Sprintf("was leased %s without an outcome, which is its maximum,",
+				times(int(subject.LostLeases)))
 		}
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
-		if parent := e.failedParent(t); parent != "" {
+		if parent := e.failedParent(subject); parent != "" {
 			why = parent
 		}
 	}
-	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(t.FinishedAt))
-	if t.LostLeases >= task.MaxLostLeases(t.MaxWorkerDeaths) {
+
+	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(subject.FinishedAt))
+	if subject.LostLeases >= task.MaxLostLeases(subject.MaxWorkerDeaths) {
 		text += "; its workers crashed or dropped it, or it takes longer than their sessions last"
 	}
-	if t.OriginQueue != "" {
-		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
+	if subject.OriginQueue != "" {
+		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there",
+			subject.OriginQueue)
 	}
-	text += e.finalStepFailure(t)
-	if n := len(t.Errors); n > 0 {
-		text += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
+	text += e.finalStepFailure(subject)
+	if n := len(subject.Errors); n > 0 {
+		summary := filter.ErrorSummary(subject.Errors[n-1].Message)
+		text += fmt.Sprintf("; the last error was: %s", summary)
 	}
 	return text
 }
 
-func clock(t task.Time) string { return time.UnixMicro(t).UTC().Format("2006-01-02 15:04:05 UTC") }
+// clock formats a time for a reason.
+func clock(at task.Time) string { return time.UnixMicro(at).UTC().Format("2006-01-02 15:04:05 UTC") }
 
+// times formats a number of occurrences, such as "once" or "2 times".
 func times(n int) string {
 	if n == 1 {
 		return "once"
@@ -282,98 +349,127 @@ func times(n int) string {
 
 // pending explains why a pending task has not been leased: its queue's state or limits, its
 // workers, or the tasks ahead of it.
-func (e explainer) pending(t *task.Task) []*pb.Reason {
-	held := e.limitReasons(t)
-	fitting, none := fittingWorkers(e.View.Sessions(), t)
+func (e explainer) pending(subject *task.Task) []*pb.Reason {
+	reasons := e.limitReasons(subject)
+	fitting, none := fittingWorkers(e.View.Sessions(), subject)
 	if none != nil {
-		return append(held, none)
+		return append(reasons, none)
 	}
-	if paused := e.pausedWorkers(t); paused != nil {
-		return append(held, paused)
+	if paused := e.pausedWorkers(subject); paused != nil {
+		return append(reasons, paused)
 	}
-	apart, others := e.isolation(t)
+
+	apart, others := e.isolation(subject)
 	if apart != nil {
-		held = append(held, apart)
+		reasons = append(reasons, apart)
 	}
-	if apart != nil && others > 0 && len(held) == 1 {
-		return append(held, &pb.Reason{Code: workersBusy, Message: fmt.Sprintf(
-			"is waiting because the other workers of queue %s (%d) are at capacity", t.Queue, others)})
+	onlyIsolated := apart != nil && len(reasons) == 1
+	if onlyIsolated && others > 0 {
+		busy := fmt.Sprintf("is waiting because the other workers of queue %s (%d) are at capacity",
+			subject.Queue, others)
+		return append(reasons, &pb.Reason{Code: workersBusy, Message: busy})
 	}
-	if len(held) > 0 && held[0].GetCode() == heldCode { // it takes no turns, so an estimate of its start would be wrong
-		return held
+
+	// A held task takes no turns, so an estimate of its start would be wrong.
+	limited := len(reasons) > 0
+	if limited && reasons[0].GetCode() == heldCode {
+		return reasons
 	}
-	place, ok := e.View.Position(t.ID, maxPosition)
-	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
-	out := held
-	if turn {
-		out = append(out, e.turn(t, place, held))
+
+	place, ok := e.View.Position(subject.ID, maxPosition)
+	awaitsTurn := ok && (place.Ahead > 0 || place.Keys > 1 && !limited)
+	if awaitsTurn {
+		reasons = append(reasons, e.turn(subject, place, reasons))
 	}
-	if len(held) > 0 {
-		return out
+	if limited {
+		return reasons
 	}
-	busy := fmt.Sprintf("is next in queue %s and is waiting because its workers (%d) are at capacity", t.Queue, fitting)
-	if turn {
-		busy = fmt.Sprintf("is waiting because the workers of queue %s (%d) are at capacity", t.Queue, fitting)
+
+	busy := fmt.Sprintf("is next in queue %s and is waiting because its workers (%d) are at capacity",
+		subject.Queue, fitting)
+	if awaitsTurn {
+		busy = fmt.Sprintf("is waiting because the workers of queue %s (%d) are at capacity",
+			subject.Queue, fitting)
 	}
-	return append(out, &pb.Reason{Code: workersBusy, Message: busy})
+	return append(reasons, &pb.Reason{Code: workersBusy, Message: busy})
 }
 
 // limitReasons returns the reasons that do not depend on the available workers, such as a paused
 // queue or a rate limit.
-func (e explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
-	h := e.View.Hold(t.ID)
-	q, _ := e.View.Queue(t.Queue)
+func (e explainer) limitReasons(subject *task.Task) (reasons []*pb.Reason) {
+	limits := e.View.Hold(subject.ID)
+	queue, _ := e.View.Queue(subject.Queue)
 	add := func(code string, until task.Time, format string, args ...any) {
-		out = append(out, &pb.Reason{Code: code, Message: fmt.Sprintf(format, args...), Until: message.Timestamp(until)})
+		reasons = append(reasons, &pb.Reason{
+			Code:    code,
+			Message: fmt.Sprintf(format, args...),
+			Until:   message.Timestamp(until),
+		})
 	}
-	out = e.holdReasons(t)
-	if h.Paused {
-		add("queue_paused", 0, "is waiting because queue %s is paused", t.Queue)
+
+	reasons = e.holdReasons(subject)
+	if limits.Paused {
+		add("queue_paused", 0, "is waiting because queue %s is paused", subject.Queue)
 	}
-	if h.Running > 0 {
-		add("queue_limit", 0, "is waiting because no more than %s of queue %s may run at a time (max_running)",
-			CountOf(q.Settings.MaxRunning, "task"), t.Queue)
+	if limits.Running > 0 {
+		add("queue_limit", 0,
+			"is waiting because no more than %s of queue %s may run at a time (max_running)",
+			CountOf(queue.Settings.MaxRunning, "task"), subject.Queue)
 	}
-	if h.RateUntil > 0 {
-		add("queue_rate", h.RateUntil, "is waiting because queue %s starts no more than %s (rate); %s",
-			t.Queue, rateText(q.Settings.Rate), e.nextStart(q.Settings.Rate, h.RateUntil))
+	if limits.RateUntil > 0 {
+		add("queue_rate", limits.RateUntil,
+			"is waiting because queue %s starts no more than %s (rate); %s",
+			subject.Queue, rateText(queue.Settings.Rate),
+			e.nextStart(queue.Settings.Rate, limits.RateUntil))
 	}
-	if h.KeyRunning > 0 {
-		add("key_limit", 0, "is waiting because no more than %s with the fair key %q may run at a time (key_max_running)",
-			CountOf(h.KeyLimits.MaxRunning, "task"), t.FairKey)
+
+	if limits.KeyRunning > 0 {
+		add("key_limit", 0,
+			"is waiting because no more than %s with the fair key %q may run at a time (key_max_running)",
+			CountOf(limits.KeyLimits.MaxRunning, "task"), subject.FairKey)
 	}
-	if h.KeyRateUntil > 0 {
-		add("key_rate", h.KeyRateUntil,
+	if limits.KeyRateUntil > 0 {
+		add("key_rate", limits.KeyRateUntil,
 			"is waiting because no more than %s with the fair key %q may start (key_rate); %s",
-			rateText(h.KeyLimits.Rate), t.FairKey, e.nextStart(h.KeyLimits.Rate, h.KeyRateUntil))
+			rateText(limits.KeyLimits.Rate), subject.FairKey,
+			e.nextStart(limits.KeyLimits.Rate, limits.KeyRateUntil))
 	}
-	if h.Singleton != 0 {
-		e.singleton(t, h.Singleton, add)
+
+	if limits.Singleton != 0 {
+		e.singleton(subject, limits.Singleton, add)
 	}
-	if h.Earlier != 0 {
-		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and is ahead of it",
-			h.Earlier, t.SingletonKey)
+	if limits.Earlier != 0 {
+		add("singleton", 0,
+			"is waiting because task %s has the same ordered singleton key %q and is ahead of it",
+			limits.Earlier, subject.SingletonKey)
 	}
-	if h.ReservedUntil != 0 {
-		add("reserved", h.ReservedUntil, "is waiting for worker %s, which ran the last task with its sticky key, until %s",
-			h.ReservedFor, clock(h.ReservedUntil))
+	if limits.ReservedUntil != 0 {
+		add("reserved", limits.ReservedUntil,
+			"is waiting for worker %s, which ran the last task with its sticky key, until %s",
+			limits.ReservedFor, clock(limits.ReservedUntil))
 	}
-	return out
+	return reasons
 }
 
-// singleton adds a reason that describes the task that holds t's singleton key.
-func (e explainer) singleton(t *task.Task, holder task.ID, add func(code string, until task.Time, format string, args ...any)) {
-	h, _, err := e.View.Task(holder)
+// singleton adds a reason that describes the task that holds the subject's singleton key.
+func (e explainer) singleton(
+	subject *task.Task,
+	holder task.ID,
+	add func(code string, until task.Time, format string, args ...any),
+) {
+	other, _, err := e.View.Task(holder)
 	switch {
-	case err == nil && h.State == task.Scheduled:
-		add("singleton", h.RunAt,
+	case err == nil && other.State == task.Scheduled:
+		add("singleton", other.RunAt,
 			"is waiting because task %s has the same ordered singleton key %q and has not finished: its next attempt is at %s",
-			holder, t.SingletonKey, clock(h.RunAt))
-	case err == nil && h.State == task.Pending:
-		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and has not finished: it is pending again",
-			holder, t.SingletonKey)
+			holder, subject.SingletonKey, clock(other.RunAt))
+	case err == nil && other.State == task.Pending:
+		add("singleton", 0,
+			"is waiting because task %s has the same ordered singleton key %q and has not finished: it is pending again",
+			holder, subject.SingletonKey)
 	default:
-		add("singleton", 0, "is waiting because task %s has the same singleton key %q and is running", holder, t.SingletonKey)
+		add("singleton", 0, "is waiting because task %s has the same singleton key %q and is running",
+			holder, subject.SingletonKey)
 	}
 }
 
@@ -387,8 +483,8 @@ func (e explainer) nextStart(rate task.Rate, at task.Time) string {
 	return text
 }
 
-func rateText(r task.Rate) string {
-	return fmt.Sprintf("%s in %g s", CountOf(r.Tasks, "task"), message.Seconds(r.Per))
+func rateText(rate task.Rate) string {
+	return fmt.Sprintf("%s in %g s", CountOf(rate.Tasks, "task"), message.Seconds(rate.Per))
 }
 
 // CountOf formats a count and its noun, such as "1 task" or "2 tasks".
@@ -410,147 +506,178 @@ func noneOf(n int, of, does, doesnt string) string {
 
 // fittingWorkers counts the connected workers that could run a task. If there are none, it returns
 // the reason.
-func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *pb.Reason) {
-	serving := 0
-	kind := 0
+func fittingWorkers(sessions []task.Session, subject *task.Task) (fitting int, none *pb.Reason) {
+	serving := 0    // the workers that serve the task's queue
+	takingKind := 0 // those of them that also take its kind
 	forAllKinds := false
-	for _, s := range sessions {
-		if !s.Serves(t.Queue) {
+	for _, session := range sessions {
+		if !session.Serves(subject.Queue) {
 			continue
 		}
 		serving++
-		forAllKinds = forAllKinds || len(s.Kinds) == 0
-		if !takesKind(&s, t) {
+		forAllKinds = forAllKinds || len(session.Kinds) == 0
+		if !takesKind(&session, subject) {
 			continue
 		}
-		kind++
-		if s.Satisfies(t.Require) {
+		takingKind++
+		if session.Satisfies(subject.Require) {
 			fitting++
 		}
 	}
+
 	switch {
 	case serving == 0:
-		return 0, &pb.Reason{Code: "no_worker", Message: fmt.Sprintf("is waiting because no worker that serves queue %s is connected", t.Queue)}
-	case kind == 0 && forAllKinds:
-		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
+		text := fmt.Sprintf("is waiting because no worker that serves queue %s is connected",
+			subject.Queue)
+		return 0, &pb.Reason{Code: "no_worker", Message: text}
+	case takingKind == 0 && forAllKinds:
+		text := fmt.Sprintf(
 			"is waiting because %s the kind %q; workers for all kinds receive no failure tasks",
-			noneOf(serving, "of queue "+t.Queue, "names", "doesn't name"), t.Kind)}
-	case kind == 0:
-		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
-			"is waiting because %s the kind %q; it is kept until one does",
-			noneOf(serving, "of queue "+t.Queue, "takes", "doesn't take"), t.Kind)}
+			noneOf(serving, "of queue "+subject.Queue, "names", "doesn't name"), subject.Kind)
+		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: text}
+	case takingKind == 0:
+		text := fmt.Sprintf("is waiting because %s the kind %q; it is kept until one does",
+			noneOf(serving, "of queue "+subject.Queue, "takes", "doesn't take"), subject.Kind)
+		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: text}
 	case fitting == 0:
 		var labels []string
-		for _, l := range t.Require {
-			labels = append(labels, l.Key+"="+l.Value)
+		for _, label := range subject.Require {
+			labels = append(labels, label.Key+"="+label.Value)
 		}
 		slices.Sort(labels)
-		return 0, &pb.Reason{Code: "no_capable_worker", Message: fmt.Sprintf(
+
+		noneHas := noneOf(takingKind, "of queue "+subject.Queue+" for its kind", "has", "doesn't have")
+		text := fmt.Sprintf(
 			"is waiting because %s the labels that it requires (%s); it is kept until one does",
-			noneOf(kind, "of queue "+t.Queue+" for its kind", "has", "doesn't have"), strings.Join(labels, ", "))}
+			noneHas, strings.Join(labels, ", "))
+		return 0, &pb.Reason{Code: "no_capable_worker", Message: text}
 	}
 	return fitting, nil
 }
 
-// takesKind reports whether a session accepts the kind of t. It must name the kind of a failure task.
-func takesKind(s *task.Session, t *task.Task) bool {
-	return work.TakesKind(s.Kinds, t.Kind) && (t.Failure == nil || len(s.Kinds) > 0)
+// takesKind reports whether a session accepts a task's kind. It must name the kind of a failure task.
+func takesKind(s *task.Session, subject *task.Task) bool {
+	return work.TakesKind(s.Kinds, subject.Kind) && (subject.Failure == nil || len(s.Kinds) > 0)
 }
 
-// canLease reports whether a session accepts tasks like t.
-func canLease(s *task.Session, t *task.Task) bool {
-	return !s.Draining && s.Serves(t.Queue) && takesKind(s, t) && s.Satisfies(t.Require)
+// canLease reports whether a session accepts tasks like the subject.
+func canLease(s *task.Session, subject *task.Task) bool {
+	return !s.Draining && s.Serves(subject.Queue) &&
+		takesKind(s, subject) && s.Satisfies(subject.Require)
 }
 
 // pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.
-func (e explainer) pausedWorkers(t *task.Task) *pb.Reason {
+func (e explainer) pausedWorkers(subject *task.Task) *pb.Reason {
 	if !e.keeper.AnyPaused() {
 		return nil
 	}
-	var text string
-	count, code := 0, workersPaused
-	for _, s := range e.View.Sessions() {
-		if !canLease(&s, t) {
+
+	var example string
+	count := 0
+	code := workersPaused
+	for _, session := range e.View.Sessions() {
+		if !canLease(&session, subject) {
 			continue
 		}
-		pause := e.keeper.Pause(s.ID)
+		pause := e.keeper.Pause(session.ID)
 		if pause.Reason == "" {
 			return nil
 		}
+
 		count++
 		if pause.Limit {
 			code = workersLimited
-		} else if code == workersLimited { // the text must agree with the code
+		} else if code == workersLimited { // the example must agree with the code
 			continue
 		}
-		text = fmt.Sprintf("worker %s since %s, because %s", s.Worker, clock(pause.Since.UnixMicro()), pause.Reason)
+		example = fmt.Sprintf("worker %s since %s, because %s",
+			session.Worker, clock(pause.Since.UnixMicro()), pause.Reason)
 	}
+
 	if count == 0 {
 		return nil
 	}
-	return &pb.Reason{Code: code, Message: fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, text)}
+	text := fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, example)
+	return &pb.Reason{Code: code, Message: text}
 }
 
-// turn describes the tasks ahead of t, and estimates when t will start, unless one of the limits
-// lasts beyond that estimate.
-func (e explainer) turn(t *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
+// turn describes the tasks ahead of the subject. It also estimates when the subject will start,
+// unless one of the limits lasts beyond that estimate.
+func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
 	ahead := uint64(place.Ahead)
-	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s", CountOf(ahead, "task"), t.Queue)
-	q, _ := e.View.Queue(t.Queue)
+	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s",
+		CountOf(ahead, "task"), subject.Queue)
+	queue, _ := e.View.Queue(subject.Queue)
 	predictable := true
 	switch {
-	case place.Keys > 1 && q.Settings.SharesTime():
+	case place.Keys > 1 && queue.Settings.SharesTime():
 		predictable = false // the start depends on how long the other keys' tasks take
-		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys share the workers' time in queue %s",
-			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
-		text += fmt.Sprintf("; its key has %d running", e.View.FairKey(t.Queue, t.FairKey).Running)
+		text = fmt.Sprintf(
+			"is waiting for its turn: %s with its fair key ahead of it, and %d keys share the workers' time in queue %s",
+			CountOf(place.Ahead, "task"), place.Keys, subject.Queue)
+		running := e.View.FairKey(subject.Queue, subject.FairKey).Running
+		text += fmt.Sprintf("; its key has %d running", running)
 	case place.Keys > 1: // assume that each key is served once per round
-		ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
-		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
-			CountOf(place.Ahead, "task"), place.Keys, t.Queue)
+		ahead = min((ahead+1)*uint64(place.Keys)-1, queue.Live[task.Pending]-1)
+		text = fmt.Sprintf(
+			"is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
+			CountOf(place.Ahead, "task"), place.Keys, subject.Queue)
 	case place.Ahead == maxPosition:
-		text = fmt.Sprintf("is waiting for its turn: at least %d tasks are ahead of it in queue %s", ahead, t.Queue)
+		text = fmt.Sprintf("is waiting for its turn: at least %d tasks are ahead of it in queue %s",
+			ahead, subject.Queue)
 	}
-	if q.Settings.BegunFirst {
+	if queue.Settings.BegunFirst {
 		predictable = false
 		text += "; new children and woken tasks go before the backlog (begun_first)"
 	}
-	r := &pb.Reason{Code: waitsForTurn, Position: ahead}
-	d := e.View.Pace(t.Queue).For(ahead)
-	outlasts := func(limit *pb.Reason) bool { return limit.GetUntil().AsTime().UnixMicro() > e.View.Now()+d }
-	if predictable && d > 0 && ahead > 0 && !slices.ContainsFunc(limits, outlasts) {
-		r.Until = message.Timestamp(e.View.Now() + d)
-		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(e.View.Now()+d))
+
+	reason := &pb.Reason{Code: waitsForTurn, Position: ahead}
+	wait := e.View.Pace(subject.Queue).For(ahead)
+	start := e.View.Now() + wait
+	outlasts := func(limit *pb.Reason) bool { return limit.GetUntil().AsTime().UnixMicro() > start }
+	if predictable && wait > 0 && ahead > 0 && !slices.ContainsFunc(limits, outlasts) {
+		reason.Until = message.Timestamp(start)
+		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(start))
 	}
-	if t.ExpiresAt != 0 {
-		text += fmt.Sprintf("; it expires unless it starts by %s", clock(t.ExpiresAt))
+
+	if subject.ExpiresAt != 0 {
+		text += fmt.Sprintf("; it expires unless it starts by %s", clock(subject.ExpiresAt))
 	}
-	r.Message = text
-	return r
+	reason.Message = text
+	return reason
 }
 
-// OperationsAhead returns the unfinished bulk operations that have yet to visit t. It does not
+// OperationsAhead returns the unfinished bulk operations that have yet to visit a task. It does not
 // evaluate their filters.
-func OperationsAhead(v *raftfsm.View, t *task.Task) []task.Operation {
-	return slices.DeleteFunc(v.UnfinishedOperations(), func(op task.Operation) bool {
-		return op.Finished() || t.ID >= op.ID || uint64(t.ID) <= op.Cursor.A || !slices.Contains(op.States, t.State) ||
-			op.Queue != "" && op.Queue != t.Queue || op.Kind != "" && op.Kind != t.Kind
+func OperationsAhead(view *raftfsm.View, subject *task.Task) []task.Operation {
+	return slices.DeleteFunc(view.UnfinishedOperations(), func(op task.Operation) bool {
+		ahead := !op.Finished() && subject.ID < op.ID && uint64(subject.ID) > op.Cursor.A
+		inScope := slices.Contains(op.States, subject.State) &&
+			(op.Queue == "" || op.Queue == subject.Queue) &&
+			(op.Kind == "" || op.Kind == subject.Kind)
+		return !ahead || !inScope
 	})
 }
 
-// Operations returns a reason for each operation whose filter matches t. It compiles filters, so it
-// must not be called under the state's lock.
-func Operations(ctx context.Context, ops []task.Operation, t *task.Task, now time.Time) (out []*pb.Reason) {
+// Operations returns a reason for each operation whose filter matches a task. It compiles filters,
+// so it must not be called under the state's lock.
+func Operations(
+	ctx context.Context, ops []task.Operation, subject *task.Task, now time.Time,
+) (reasons []*pb.Reason) {
 	for i := range ops {
 		op := &ops[i]
-		f, err := filter.Stored(op.Filter)
+		compiled, err := filter.Stored(op.Filter)
 		if err != nil { // a filter from a later version; the leader stops that operation
 			continue
 		}
-		if yes, err := f.Match(t, now.UnixMicro(), ctx.Err); err == nil && yes {
-			out = append(out, &pb.Reason{Code: "operation", Message: fmt.Sprintf(
-				"is selected by operation %s (%s, %s), which will %s it unless it changes first", op.ID, op.Action, op.State, op.Action)})
+
+		matches, err := compiled.Match(subject, now.UnixMicro(), ctx.Err)
+		if err == nil && matches {
+			text := fmt.Sprintf(
+				"is selected by operation %s (%s, %s), which will %s it unless it changes first",
+				op.ID, op.Action, op.State, op.Action)
+			reasons = append(reasons, &pb.Reason{Code: "operation", Message: text})
 		}
 	}
-	return out
+	return reasons
 }

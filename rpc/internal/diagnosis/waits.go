@@ -31,22 +31,30 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 			return &obstacle{verdictNoWorker, id, causeOf(why)}
 		}
 	}
+
 	_, suspended := e.View.Suspended()
 	for _, id := range run.Pending {
-		if suspended || e.View.Hold(id).Paused || e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused {
+		blocked := suspended || e.View.Hold(id).Paused ||
+			e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused
+		if blocked {
 			return &obstacle{verdictOverdue, id, e.cause(id)}
 		}
 	}
+
 	if run.Deferred != 0 {
-		return &obstacle{verdictOverdue, run.Deferred, "A run cannot reach its handler, because " + run.Unreached.Reason}
+		cause := "A run cannot reach its handler, because " + run.Unreached.Reason
+		return &obstacle{verdictOverdue, run.Deferred, cause}
 	}
+
 	// Below task.LevelUnreached, and for workers of 0.5.0, only the pause shows why a task that was
 	// leased has been postponed.
-	if t := e.liveTask(run.Waiting); t.State == task.Scheduled && !t.Reason.Suspended() && t.StartedAt != 0 {
-		if why := e.pausedWorkers(t); why.GetCode() == workersPaused {
-			return &obstacle{verdictOverdue, t.ID, causeOf(why)}
+	waiting := e.liveTask(run.Waiting)
+	if waiting.State == task.Scheduled && !waiting.Reason.Suspended() && waiting.StartedAt != 0 {
+		if why := e.pausedWorkers(waiting); why.GetCode() == workersPaused {
+			return &obstacle{verdictOverdue, waiting.ID, causeOf(why)}
 		}
 	}
+
 	return e.breakerObstacle(run)
 }
 
@@ -59,26 +67,29 @@ type Waits struct {
 	last atomic.Pointer[waitSample]
 }
 
-// waitSample is immutable.
+// waitSample is what a member saw of the open runs at one time. It is immutable.
 type waitSample struct {
-	at   task.Time
-	led  task.Time             // since when the member has known a leader
-	held map[task.ID]task.Time // by run with an obstacle, the time of the last sample without one
+	at  task.Time
+	led task.Time // since when the member has known a leader
+	// held maps each run with an obstacle to the time of the last sample without one.
+	held map[task.ID]task.Time
 	// postponed maps each task whose retry has been postponed to the time of its failure.
 	postponed map[task.ID]task.Time
 }
 
 // NewWaits returns a Waits that counts from now.
-func NewWaits(n node.Lessor, now func() time.Time) *Waits {
-	w, at := &Waits{node: n, now: now}, now().UnixMicro()
-	w.last.Store(&waitSample{at: at, led: at})
-	return w
+func NewWaits(member node.Lessor, now func() time.Time) *Waits {
+	start := now().UnixMicro()
+	waits := &Waits{node: member, now: now}
+	waits.last.Store(&waitSample{at: start, led: start})
+	return waits
 }
 
 // Run takes samples until ctx is done.
 func (w *Waits) Run(ctx context.Context) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-tick.C:
@@ -89,26 +100,36 @@ func (w *Waits) Run(ctx context.Context) {
 	}
 }
 
+// sample notes which open runs have an obstacle, and which retries have been postponed.
 func (w *Waits) sample(ctx context.Context) {
-	last, now := w.last.Load(), w.now()
-	next := &waitSample{at: now.UnixMicro(), led: min(last.led, now.UnixMicro()), held: map[task.ID]task.Time{}, postponed: map[task.ID]task.Time{}}
+	last := w.last.Load()
+	now := w.now()
+	next := &waitSample{
+		at:        now.UnixMicro(),
+		led:       min(last.led, now.UnixMicro()),
+		held:      map[task.ID]task.Time{},
+		postponed: map[task.ID]task.Time{},
+	}
 	if w.node.Status().LeaderID == "" {
 		next.led = next.at
 	}
+
 	var runs []task.Run
 	w.node.Machine(func(m *task.Machine) { runs = m.OpenRuns() })
 	for page := range slices.Chunk(runs, ExaminedAtOnce) {
-		err := w.node.Read(ctx, true, func(v *raftfsm.View) error {
-			exam := NewExaminer(v, w.node.Sessions(), now, func(string) bool { return false })
+		err := w.node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
+			exam := NewExaminer(view, w.node.Sessions(), now, func(string) bool { return false })
 			for _, run := range page {
-				tasks := v.RunTasks(run.ID, run.Group)
+				tasks := view.RunTasks(run.ID, run.Group)
 				for i := range tasks.Retries {
-					if r := &tasks.Retries[i]; isPostponed(r) || w.wasPostponed(r) {
-						next.postponed[r.ID] = r.FailedAt
+					retry := &tasks.Retries[i]
+					if isPostponed(retry) || w.wasPostponed(retry) {
+						next.postponed[retry.ID] = retry.FailedAt
 					}
 				}
 				if exam.obstacle(&tasks) != nil {
-					next.held[run.ID] = min(cmp.Or(last.held[run.ID], last.at), next.at) // the time may have been rewound
+					// The time may have been rewound since the last sample.
+					next.held[run.ID] = min(cmp.Or(last.held[run.ID], last.at), next.at)
 				}
 			}
 			return ctx.Err()
@@ -120,6 +141,7 @@ func (w *Waits) sample(ctx context.Context) {
 			break
 		}
 	}
+
 	w.last.Store(next)
 }
 
@@ -127,14 +149,16 @@ func (w *Waits) sample(ctx context.Context) {
 func (w *Waits) heldSince(run *period) task.Time {
 	last := w.last.Load()
 	since := cmp.Or(last.held[run.ID], last.at)
-	return min(since, cmp.Or(run.tasks.Unreached.Since, since)) // the run seems to have no obstacle while a worker tries again
+	// The run seems to have no obstacle while a worker tries to reach its handler again.
+	return min(since, cmp.Or(run.tasks.Unreached.Since, since))
 }
 
 // wasPostponed reports whether a sample has seen a task's retry postponed since its last failure. A
 // running task does not show that.
-func (w *Waits) wasPostponed(r *task.RunRetry) bool {
-	at, ok := w.last.Load().postponed[r.ID]
-	return ok && at == r.FailedAt
+func (w *Waits) wasPostponed(retry *task.RunRetry) bool {
+	at, ok := w.last.Load().postponed[retry.ID]
+	return ok && at == retry.FailedAt
 }
 
+// ledSince returns since when this member has known a leader.
 func (w *Waits) ledSince() task.Time { return w.last.Load().led }

@@ -34,23 +34,37 @@ type Watch struct {
 // Examine calls visit for every schedule in this member's state, by name, with a report that quotes
 // no errors. alerting is set while the schedule is unhealthy, and for alert.ResolveDelay
 // afterwards. A problem that is acknowledged does not count.
-func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *ScheduleReport, alerting bool)) (err error) {
+func (w *Watch) Examine(
+	ctx context.Context, visit func(schedule *task.Schedule, report *ScheduleReport, alerting bool),
+) (err error) {
 	now := w.Now()
-	recent := func(f *finding) bool { return f != nil && now.Sub(time.UnixMicro(f.until)).Abs() < alert.ResolveDelay } // time can be rewound
+	recent := func(problem *finding) bool {
+		// The difference is negative if the time has been rewound.
+		return problem != nil && now.Sub(time.UnixMicro(problem.until)).Abs() < alert.ResolveDelay
+	}
+
 	w.mu.Lock()
-	maps.DeleteFunc(w.seen, func(_ task.ID, f finding) bool { return !recent(&f) })
+	maps.DeleteFunc(w.seen, func(_ task.ID, problem finding) bool { return !recent(&problem) })
 	w.mu.Unlock()
+
+	// Each page has a view of its own, because a view blocks Apply.
 	for after, more := "", true; more && err == nil; {
-		err = w.Node.Read(ctx, true, func(v *raftfsm.View) error {
-			page, exam := v.Schedules("", after, ExaminedAtOnce), NewExaminer(v, w.Node.Sessions(), now, func(string) bool { return false })
+		err = w.Node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
+			page := view.Schedules("" /* prefix */, after, ExaminedAtOnce)
+			exam := NewExaminer(view, w.Node.Sessions(), now, func(string) bool { return false })
 			for i := range page {
-				report := exam.Schedule(&page[i], w.Waits)
-				if f := report.problem; f != nil && (f.verdict == verdictFailing || f.verdict == verdictBlocked || f.verdict == verdictStopped) {
-					f.fingerprint = exam.fingerprint(f.task)
+				schedule := &page[i]
+				report := exam.Schedule(schedule, w.Waits)
+				if problem := report.problem; problem != nil {
+					switch problem.verdict {
+					case verdictFailing, verdictBlocked, verdictStopped:
+						problem.fingerprint = exam.fingerprint(problem.task)
+					}
 				}
-				w.share(page[i].ID, &report, now.UnixMicro())
-				visit(&page[i], &report, report.needsAttention() || recent(report.problem))
-				after = page[i].Name
+
+				w.share(schedule.ID, &report, now.UnixMicro())
+				visit(schedule, &report, report.needsAttention() || recent(report.problem))
+				after = schedule.Name
 			}
 			more = len(page) == ExaminedAtOnce
 			return ctx.Err()
@@ -59,6 +73,7 @@ func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *Sch
 	return err
 }
 
+// needsAttention reports whether the schedule has a current problem that is not acknowledged.
 func (r *ScheduleReport) needsAttention() bool {
 	return r.GetUnhealthy() && r.GetAcknowledgement() == nil
 }
@@ -66,56 +81,76 @@ func (r *ScheduleReport) needsAttention() bool {
 // fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the
 // error, so it needs no permission.
 func (e *Examiner) fingerprint(id task.ID) string {
-	t, _ := e.View.Machine.Task(id)
-	if filter.LastError(&t) == "" {
+	subject, _ := e.View.Machine.Task(id)
+	if filter.LastError(&subject) == "" {
 		return ""
 	}
-	return filter.Fingerprint(&t).String()
+	return filter.Fingerprint(&subject).String()
 }
 
 // share remembers a report's current problem, or else adds the remembered problem to the report as
 // one that has ended.
-func (w *Watch) share(id task.ID, r *ScheduleReport, now task.Time) {
+func (w *Watch) share(id task.ID, report *ScheduleReport, now task.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r.needsAttention() {
+
+	if report.needsAttention() {
 		if w.seen == nil {
 			w.seen = map[task.ID]finding{}
 		}
-		f := *r.problem
-		f.until = now
-		w.seen[id] = f
-	} else if f, ok := w.seen[id]; ok && !f.isAcknowledged(&r.notes) && (r.problem == nil || r.problem.until < f.until) {
-		r.problem, r.latest = &f, max(r.latest, f.since)
+		problem := *report.problem
+		problem.until = now
+		w.seen[id] = problem
+		return
+	}
+
+	seen, ok := w.seen[id]
+	if !ok || seen.isAcknowledged(&report.notes) {
+		return
+	}
+	if report.problem == nil || report.problem.until < seen.until {
+		report.problem = &seen
+		report.latest = max(report.latest, seen.since)
 	}
 }
 
 // Unhealthy returns the schedules that have a problem, or had one among their recent runs.
 func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
-	err = w.Examine(ctx, func(s *task.Schedule, r *ScheduleReport, alerting bool) {
-		p := alert.ScheduleProblem{Name: s.Name, Through: r.notes.Through, Acknowledged: r.GetAcknowledgement() != nil && !alerting}
-		if note := r.GetAcknowledgement(); note != nil {
-			p.Acknowledgement = &alert.Acknowledgement{By: note.GetBy(), Reason: note.GetReason(), Problem: r.acknowledged}
+	err = w.Examine(ctx, func(schedule *task.Schedule, report *ScheduleReport, alerting bool) {
+		problem := alert.ScheduleProblem{
+			Name:         schedule.Name,
+			Through:      report.notes.Through,
+			Acknowledged: report.GetAcknowledgement() != nil && !alerting,
 		}
-		if f := r.problem; f != nil {
-			p.Verdict = f.verdict
-			p.Reason = f.reason
-			p.Queues = s.Queues()
-			p.Latest = r.latest
-			p.Until = f.until
-			p.Fingerprint = f.fingerprint
-			if f.task != 0 {
-				p.TaskID = f.task.String()
+		if note := report.GetAcknowledgement(); note != nil {
+			problem.Acknowledgement = &alert.Acknowledgement{
+				By:      note.GetBy(),
+				Reason:  note.GetReason(),
+				Problem: report.acknowledged,
 			}
 		}
-		if r.problem != nil || p.Acknowledged {
-			problems = append(problems, p)
+
+		if found := report.problem; found != nil {
+			problem.Verdict = found.verdict
+			problem.Reason = found.reason
+			problem.Queues = schedule.Queues()
+			problem.Latest = report.latest
+			problem.Until = found.until
+			problem.Fingerprint = found.fingerprint
+			if found.task != 0 {
+				problem.TaskID = found.task.String()
+			}
+		}
+
+		if report.problem != nil || problem.Acknowledged {
+			problems = append(problems, problem)
 		}
 	})
 	return problems, err
 }
 
 const (
+	// evidenceBytes limits the output that Evidence returns.
 	evidenceBytes = 4 << 10
 	// encryptedMark starts the data that a worker has encrypted with a payload key; see client/keyring.
 	encryptedMark = "\xf5rowlock"
@@ -127,20 +162,24 @@ func (w *Watch) Evidence(ctx context.Context, taskID string) (lastError, text st
 	if err != nil {
 		return "", ""
 	}
-	_ = w.Node.Read(ctx, true, func(v *raftfsm.View) error { // the notification is sent with whatever can be read
-		t, err := v.PeekTask(id)
-		lastError = filter.ErrorSummary(filter.LastError(&t))
+
+	// Errors are ignored, so that the notification is sent with whatever can be read.
+	_ = w.Node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
+		subject, err := view.PeekTask(id)
+		lastError = filter.ErrorSummary(filter.LastError(&subject))
 		return err
 	})
-	resp, _ := w.Output.GetOutput(ctx, &pb.GetOutputRequest{Id: taskID, Last: true, LimitBytes: evidenceBytes})
+	req := &pb.GetOutputRequest{Id: taskID, Last: true, LimitBytes: evidenceBytes}
+	resp, _ := w.Output.GetOutput(ctx, req)
+
 	var data []byte
 	chunks := resp.GetChunks()
-	for _, c := range chunks {
-		if bytes.HasPrefix(c.GetData(), []byte(encryptedMark)) {
+	for _, chunk := range chunks {
+		if bytes.HasPrefix(chunk.GetData(), []byte(encryptedMark)) {
 			return lastError, "(encrypted)"
 		}
-		if c.GetToken() == chunks[len(chunks)-1].GetToken() {
-			data = append(data, c.GetData()...)
+		if chunk.GetToken() == chunks[len(chunks)-1].GetToken() {
+			data = append(data, chunk.GetData()...)
 		}
 	}
 	return lastError, string(data[max(0, len(data)-evidenceBytes):])
