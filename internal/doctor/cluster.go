@@ -18,63 +18,89 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file checks the cluster as a whole, after the members at the given addresses have been
+// examined (member.go). If a member knows a leader, findMembers takes the leader's member list and
+// examines the rest. Otherwise, diagnoseNoLeader looks for the cause. compare then checks that the
+// members agree with each other.
+
 // findMembers fetches the member list from the leader, and examines the members that are not in
 // d.Addrs.
 func (d *Doctor) findMembers(ctx context.Context) {
 	if len(d.members) == 0 {
 		if !d.explained {
-			d.add(Bad, "group", "members", "start a server, or set --addr or ROWLOCK_ADDR", "no member responds")
+			d.add(Bad, "group", "members",
+				"start a server, or set --addr or ROWLOCK_ADDR",
+				"no member responds")
 		}
 		return
 	}
+
 	led := d.ledMember()
 	if led == nil {
 		d.diagnoseNoLeader(ctx)
 		return
 	}
 	list, err := d.listSettled(ctx, led.addr)
-	if refused := (*requestError)(nil); errors.As(err, &refused) && refused.denied { // typical in a worker's pod
-		d.add(Unknown, "group", "members", "retry with a viewer token: --token-file", "this token cannot list the members: %s", err)
+	if refused, ok := errors.AsType[*requestError](err); ok && refused.denied {
+		// This is typical in a worker's pod.
+		d.add(Unknown, "group", "members",
+			"retry with a viewer token: --token-file",
+			"this token cannot list the members: %s", err)
 		return
 	}
 	if err != nil {
-		d.add(Bad, "group", "members", "retry in ten seconds; if the problem persists, "+
-			"check the leader's log", "cannot get the member list "+
-			"from the leader: %s", err)
+		d.add(Bad, "group", "members",
+			"retry in ten seconds; if the problem persists, check the leader's log",
+			"cannot get the member list from the leader: %s", err)
 		return
 	}
-	for _, m := range list {
-		id, self := m.GetMember().GetId(), d.memberByID(m.GetMember().GetId())
-		reached := m.GetMember().GetAddress()
-		if self != nil {
-			reached = self.addr
-		}
-		api := withPort(m.GetApiAddress(), reached)
-		if api != "" && self == nil && !d.ClientOnly {
-			d.examineMember(ctx, api)
-			self = d.memberByID(id)
-		}
-		if !d.ClientOnly && m.GetMember().GetAddress() != inprocess.Addr {
-			d.checkPort(ctx, "Raft", m.GetMember().GetAddress())
-		}
-		switch {
-		case m.GetHealthy():
-		case self != nil && self.mayBeSecondCluster(): // examineMember has reported the cause
-		case self == nil && !m.GetReachable():
-			d.add(Bad, "member", id, "start it; if it is gone permanently, for example after a scale-down, remove it: "+
-				"rowlock cluster remove "+id+" --yes",
-				"has not responded to "+
-					"the leader for %s: %s", span(time.Duration(m.GetSilentSeconds()*float64(time.Second))), m.GetProblem())
-		default:
-			d.diagnoseUnhealthy(m)
-		}
+
+	for _, listed := range list {
+		d.checkListedMember(ctx, listed)
 	}
 	d.listing = list
 }
 
-// settleTimeout is how long a new leader may take to report its members as healthy. settleInterval
-// is the polling interval.
-const settleTimeout, settleInterval = 2 * time.Second, 250 * time.Millisecond
+// checkListedMember examines a member of the leader's list, unless it has responded already, and
+// reports it if the leader considers it unhealthy.
+func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.MemberState) {
+	id := listed.GetMember().GetId()
+	raftAddr := listed.GetMember().GetAddress()
+	examined := d.memberByID(id)
+
+	reached := raftAddr
+	if examined != nil {
+		reached = examined.addr
+	}
+	apiAddr := withPort(listed.GetApiAddress(), reached)
+	if apiAddr != "" && examined == nil && !d.ClientOnly {
+		d.examineMember(ctx, apiAddr)
+		examined = d.memberByID(id)
+	}
+	if !d.ClientOnly && raftAddr != inprocess.Addr {
+		d.checkPort(ctx, "Raft", raftAddr)
+	}
+
+	switch {
+	case listed.GetHealthy():
+	case examined != nil && examined.mayBeSecondCluster(): // examineMember has reported the cause
+	case examined == nil && !listed.GetReachable():
+		silent := time.Duration(listed.GetSilentSeconds() * float64(time.Second))
+		d.add(Bad, "member", id,
+			"start it; if it is gone permanently, for example after a scale-down, remove it: "+
+				"rowlock cluster remove "+id+" --yes",
+			"has not responded to the leader for %s: %s", span(silent), listed.GetProblem())
+	default:
+		d.diagnoseUnhealthy(listed)
+	}
+}
+
+const (
+	// settleTimeout is how long a new leader may take to report its members as healthy.
+	settleTimeout = 2 * time.Second
+	// settleInterval is how often the member list is requested during that time.
+	settleInterval = 250 * time.Millisecond
+)
 
 // listSettled is like listMembers, but retries for up to settleTimeout while a member that
 // responded recently is reported as unhealthy, because the leader may have just been elected.
@@ -82,11 +108,14 @@ func (d *Doctor) listSettled(ctx context.Context, addr string) ([]*rowlockv1.Mem
 	unhealthy := func(m *rowlockv1.MemberState) bool {
 		return !m.GetHealthy() && m.GetSilentSeconds() < settleTimeout.Seconds()
 	}
-	for end := d.Now().Add(settleTimeout); ; {
+
+	end := d.Now().Add(settleTimeout)
+	for {
 		list, err := d.listMembers(ctx, addr)
 		if err != nil || !slices.ContainsFunc(list, unhealthy) || d.Now().After(end) {
 			return list, err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -102,11 +131,16 @@ func (d *Doctor) listMembers(ctx context.Context, addr string) ([]*rowlockv1.Mem
 		return nil, err
 	}
 	defer conn.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, 2*d.timeout())
 	defer cancel()
-	resp, err := rowlockv1.NewClusterServiceClient(conn).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+	client := rowlockv1.NewClusterServiceClient(conn)
+	resp, err := client.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 	if err != nil {
-		return nil, &requestError{text: status.Convert(err).Message(), denied: status.Code(err) == codes.PermissionDenied}
+		return nil, &requestError{
+			text:   status.Convert(err).Message(),
+			denied: status.Code(err) == codes.PermissionDenied,
+		}
 	}
 	return resp.GetMembers(), nil
 }
@@ -145,6 +179,7 @@ func (d *Doctor) compare() {
 	if len(d.members) == 0 {
 		return
 	}
+
 	var clusters, versions, leaders []string
 	for _, m := range d.members {
 		clusters = append(clusters, m.status.GetClusterId())
@@ -153,24 +188,30 @@ func (d *Doctor) compare() {
 			leaders = append(leaders, m.status.GetLeaderId())
 		}
 	}
+
 	if all := distinct(clusters); len(all) > 1 {
-		d.add(Bad, "group", "cluster", "list members of only one cluster in --addr, and find out how the second cluster formed, "+
-			"for example from a wiped data directory", "the members belong to %d clusters: %s", len(all), strings.Join(all, ", "))
+		d.add(Bad, "group", "cluster",
+			"list members of only one cluster in --addr, and find out how the second cluster formed, for example from a wiped data directory",
+			"the members belong to %d clusters: %s", len(all), strings.Join(all, ", "))
 	}
+
 	switch all := distinct(leaders); {
 	case len(all) == 0, len(all) == 1 && all[0] == "": // diagnoseNoLeader has already reported this.
 	case len(all) > 1:
 		all[0] = cmp.Or(all[0], "nobody") // The empty ID sorts first.
-		d.add(Warning, "group", "leader", "retry in a few seconds, as an election may be in progress; if the problem persists, "+
-			"check the network between the members",
+		d.add(Warning, "group", "leader",
+			"retry in a few seconds, as an election may be in progress; if the problem persists, check the network between the members",
 			"the members disagree about the leader: %s", strings.Join(all, ", "))
 	default:
 		d.good("group", "leader", "%s", all[0])
 	}
+
 	if all := distinct(versions); len(all) > 1 {
-		d.add(Warning, "group", "versions", "finish the upgrade: the feature level rises when all members support it", "the members "+
-			"run different versions: %s", strings.Join(all, ", "))
+		d.add(Warning, "group", "versions",
+			"finish the upgrade: the feature level rises when all members support it",
+			"the members run different versions: %s", strings.Join(all, ", "))
 	}
+
 	d.quorum()
 	d.checkSuspended()
 	d.checkClockSpread()
@@ -179,10 +220,14 @@ func (d *Doctor) compare() {
 // checkSuspended reports a cluster that has not been resumed after a restore, according to the
 // member with the newest state.
 func (d *Doctor) checkSuspended() {
-	newest := slices.MaxFunc(d.members, func(a, b *member) int { return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex()) })
+	newest := slices.MaxFunc(d.members, func(a, b *member) int {
+		return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex())
+	})
 	if since := newest.status.GetSuspendedSince(); since != nil {
-		d.add(Warning, "group", "dispatch", "check the restored state, then run: rowlock cluster resume",
-			"the cluster has been suspended for %s: it runs no tasks and saves no backups", span(max(0, d.Now().Sub(since.AsTime()))))
+		d.add(Warning, "group", "dispatch",
+			"check the restored state, then run: rowlock cluster resume",
+			"the cluster has been suspended for %s: it runs no tasks and saves no backups",
+			span(max(0, d.Now().Sub(since.AsTime()))))
 	}
 }
 
@@ -200,16 +245,21 @@ func (d *Doctor) quorum() {
 	if voters == 0 {
 		return
 	}
+
 	spare := healthy - (voters/2 + 1)
 	switch {
 	case voters == 1:
-		d.add(Warning, "group", "quorum", "run at least three members: see "+manual.Servers, "there is one voter: "+
-			"no tasks are accepted while it is down, and losing its disk loses all tasks")
+		d.add(Warning, "group", "quorum",
+			"run at least three members: see "+manual.Servers,
+			"there is one voter: no tasks are accepted while it is down, and losing its disk loses all tasks")
 	case spare <= 0 && healthy == voters:
-		d.add(Bad, "group", "quorum", "add a member: see "+manual.Servers, "%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
+		d.add(Bad, "group", "quorum",
+			"add a member: see "+manual.Servers,
+			"%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
 	case spare <= 0:
-		d.add(Bad, "group", "quorum", "restart the missing members, or remove any that are gone permanently", "%d of %d voters "+
-			"are healthy: one more failure loses quorum", healthy, voters)
+		d.add(Bad, "group", "quorum",
+			"restart the missing members, or remove any that are gone permanently",
+			"%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
 	default:
 		d.good("group", "quorum", "%d of %d voters are healthy: %d may fail", healthy, voters, spare)
 	}
@@ -226,74 +276,118 @@ func (d *Doctor) checkClockSpread() {
 	if len(offsets) < 2 {
 		return
 	}
+
 	apart := slices.Max(offsets) - slices.Min(offsets)
 	grade, fix := gradeClock(apart)
 	d.add(grade, "clock", "members", fix, "at most %s apart", span(apart))
 }
 
+// distinct sorts a list in place, and returns it without duplicates.
 func distinct(list []string) []string {
 	slices.Sort(list)
 	return slices.Compact(list)
 }
 
-// diagnoseNoLeader reports why the cluster has no leader. It collects the voters that the
-// responding members know, and checks which of them are reachable at their recorded Raft addresses.
-func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
-	d.explained = true
+// voterSurvey sorts the voters that the responding members know by their condition. Unless stated
+// otherwise, the lists hold node IDs.
+type voterSurvey struct {
+	total     int
+	reachable int // voters that can be reached, including the unchecked ones
+
+	unchecked []string // the Raft port is open, but the API has not responded
+	empty     []string // responds, but has another data directory than the recorded voter
+	moved     []string // responds, but not at its recorded Raft address, which follows the ID
+	gone      []string // does not respond
+}
+
+// surveyVoters collects the voters that the responding members know, and checks which of them are
+// reachable at their recorded Raft addresses.
+func (d *Doctor) surveyVoters(ctx context.Context) voterSurvey {
 	voters := map[string]*rowlockv1.Member{} // by node ID
 	for _, m := range d.members {
-		for _, v := range m.status.GetMembers() {
-			if v.GetRole() == "voter" {
-				voters[v.GetId()] = v
+		for _, known := range m.status.GetMembers() {
+			if known.GetRole() == "voter" {
+				voters[known.GetId()] = known
 			}
 		}
 	}
-	reachable := 0
-	var gone, moved, empty, unchecked []string
+
+	survey := voterSurvey{total: len(voters)}
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
-		m, address := d.memberByID(id), voters[id].GetAddress()
-		responds := m != nil
+		examined := d.memberByID(id)
+		responds := examined != nil
+
+		// Each data directory has its own server ID.
+		if responds && examined.status.GetSelf().GetServerId() != voters[id].GetServerId() {
+			survey.empty = append(survey.empty, id)
+			continue
+		}
+
+		address := voters[id].GetAddress()
+		reachable := responds
+		if !d.ClientOnly {
+			reachable = d.checkPort(ctx, "Raft", address)
+		}
 		switch {
-		case responds && m.status.GetSelf().GetServerId() != voters[id].GetServerId(): // Each data directory has its own server ID.
-			empty = append(empty, id)
-		case d.ClientOnly && responds, !d.ClientOnly && d.checkPort(ctx, "Raft", address):
-			reachable++
+		case reachable:
+			survey.reachable++
 			if !responds {
-				unchecked = append(unchecked, id)
+				survey.unchecked = append(survey.unchecked, id)
 			}
 		case responds:
-			moved = append(moved, fmt.Sprintf("%s (%s)", id, address))
+			survey.moved = append(survey.moved, fmt.Sprintf("%s (%s)", id, address))
 		default:
-			gone = append(gone, id)
+			survey.gone = append(survey.gone, id)
 		}
 	}
-	need, intact := len(voters)/2+1, reachable-len(unchecked)
+	return survey
+}
+
+// diagnoseNoLeader reports why the cluster has no leader.
+func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
+	d.explained = true
+	voters := d.surveyVoters(ctx)
+	quorum := voters.total/2 + 1
+	intact := voters.reachable - len(voters.unchecked)
+
 	switch {
-	case len(voters) == 0:
-		d.add(Bad, "group", "leader", "list all members in --addr, start those that are down, "+
-			"and check that they can reach each other's Raft ports", "no leader, and the "+
-			"reachable members do not know any voters yet")
-	case len(voters)-len(empty) < need:
-		d.add(Bad, "group", "leader", "restart them with their previous data directories. Only if those are permanently lost: "+manual.Disaster,
-			"no leader: %d of %d voters restarted with empty data directories, and cannot vote: %s", len(empty), len(voters), strings.Join(empty, ", "))
-	case reachable < need && reachable+len(moved) >= need:
-		d.add(Bad, "group", "leader", "restart them with their previous --raft-addr and --advertise-host, "+
-			"or point those names at them: addresses cannot be updated without a leader",
-			"no leader: the members are running, but the recorded address is unreachable for %s", strings.Join(moved, ", "))
-	case intact < need && intact+len(d.refusing) >= need:
-		d.add(Bad, "group", "leader", fixUnverifiedToken, "no leader, and the token was refused at %s, "+
-			"so it is unknown whether the data there is intact or lost", strings.Join(d.refusing, ", "))
-	case reachable < need:
-		d.add(Bad, "group", "leader", fmt.Sprintf("start %s: quorum needs %d more. "+
-			"Only if their disks are permanently lost: %s", strings.Join(gone, ", "), need-reachable, manual.Disaster),
-			"no leader: %d of %d voters respond, and quorum is %d", reachable, len(voters), need)
-	case intact < need:
-		d.add(Bad, "group", "leader", "list the API addresses of all members in --addr",
-			"no leader: the Raft port is open at %s, but it is unknown whether the data there is intact or lost", strings.Join(unchecked, ", "))
+	case voters.total == 0:
+		d.add(Bad, "group", "leader",
+			"list all members in --addr, start those that are down, and check that they can reach each other's Raft ports",
+			"no leader, and the reachable members do not know any voters yet")
+	case voters.total-len(voters.empty) < quorum:
+		d.add(Bad, "group", "leader",
+			"restart them with their previous data directories. Only if those are permanently lost: "+
+				manual.Disaster,
+			"no leader: %d of %d voters restarted with empty data directories, and cannot vote: %s",
+			len(voters.empty), voters.total, strings.Join(voters.empty, ", "))
+	case voters.reachable < quorum && voters.reachable+len(voters.moved) >= quorum:
+		d.add(Bad, "group", "leader",
+			"restart them with their previous --raft-addr and --advertise-host, "+
+				"or point those names at them: addresses cannot be updated without a leader",
+			"no leader: the members are running, but the recorded address is unreachable for %s",
+			strings.Join(voters.moved, ", "))
+	case intact < quorum && intact+len(d.refusing) >= quorum:
+		d.add(Bad, "group", "leader",
+			fixUnverifiedToken,
+			"no leader, and the token was refused at %s, so it is unknown whether the data there is intact or lost",
+			strings.Join(d.refusing, ", "))
+	case voters.reachable < quorum:
+		fix := fmt.Sprintf("start %s: quorum needs %d more. Only if their disks are permanently lost: %s",
+			strings.Join(voters.gone, ", "), quorum-voters.reachable, manual.Disaster)
+		d.add(Bad, "group", "leader", fix,
+			"no leader: %d of %d voters respond, and quorum is %d",
+			voters.reachable, voters.total, quorum)
+	case intact < quorum:
+		d.add(Bad, "group", "leader",
+			"list the API addresses of all members in --addr",
+			"no leader: the Raft port is open at %s, but it is unknown whether the data there is intact or lost",
+			strings.Join(voters.unchecked, ", "))
 	default:
-		d.add(Bad, "group", "leader", "retry in ten seconds, as an election may be in progress. If the problem persists, "+
-			"the members cannot reach each other's Raft ports: run the doctor on each member's host, "+
-			"and check firewalls and network policies", "no leader, although %d "+
-			"of %d voters respond", reachable, len(voters))
+		d.add(Bad, "group", "leader",
+			"retry in ten seconds, as an election may be in progress. If the problem persists, "+
+				"the members cannot reach each other's Raft ports: run the doctor on each member's host, "+
+				"and check firewalls and network policies",
+			"no leader, although %d of %d voters respond", voters.reachable, voters.total)
 	}
 }

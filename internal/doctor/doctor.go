@@ -21,37 +21,50 @@ import (
 // Doctor diagnoses a cluster. Set the exported fields, and then call Examine or ExamineSecurity once.
 type Doctor struct {
 	Report
+
 	// Addrs are API addresses of some or all members, host:port.
 	Addrs []string
+
 	// TLS configures the connections to the members. If it is nil, they use plaintext.
 	TLS *tls.Config
+
 	// Credentials are sent with each request. They may be nil.
 	Credentials credentials.PerRPCCredentials
+
 	// Dial, if set, replaces the system's network for the checks of ClientOnly, without TLS.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+
 	// Own is the version of this program.
 	Own string
+
 	// DataDir is a local data directory to check. It may be empty.
 	DataDir string
+
 	// Files are local files that only their owner should be able to read, such as keys and tokens.
 	Files []string
+
 	// Certificates are local PEM files whose expiry is checked.
 	Certificates []string
+
 	// ClientOnly skips the checks of the Raft and HTTP ports, which may be reachable only from the
 	// members' own network.
 	ClientOnly bool
+
 	// Search lists local files, directories and glob patterns to search for world-readable secrets.
 	Search []string
+
 	// Timeout limits a DNS lookup, a connection attempt or a simple request. A value below 3 s means
 	// 3 s.
 	Timeout time.Duration
-	Now     func() time.Time
 
-	resolved map[string]bool // host names that were resolved
-	examined map[string]bool // API addresses that were examined
-	members  []*member       // members that responded
-	refusing []string        // API addresses that refused the token
-	listing  []*rowlockv1.MemberState
+	// Now returns the current time of this machine.
+	Now func() time.Time
+
+	resolved map[string]bool          // host names that were resolved
+	examined map[string]bool          // API addresses that were examined
+	members  []*member                // members that responded
+	refusing []string                 // API addresses that refused the token
+	listing  []*rowlockv1.MemberState // the leader's member list
 
 	backupHealth *rowlockv1.GetBackupHealthResponse // nil if the leader did not report it
 
@@ -65,14 +78,18 @@ type Doctor struct {
 
 // Examine runs the health checks and adds their findings to the report.
 func (d *Doctor) Examine(ctx context.Context) {
-	d.resolved, d.examined = map[string]bool{}, map[string]bool{}
+	d.resolved = map[string]bool{}
+	d.examined = map[string]bool{}
 	d.settings = map[string]memberSettings{}
+
+	// The later checks use the members that these steps find.
 	for _, addr := range d.Addrs {
 		d.examineMember(ctx, addr)
 	}
 	d.findMembers(ctx)
 	d.compare()
 	d.work(ctx)
+
 	if !d.ClientOnly {
 		for _, m := range d.members {
 			d.checkMetrics(ctx, m)
@@ -86,6 +103,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 	} else if d.backupHealth.GetUnhealthy() {
 		d.reportBackupHealth()
 	}
+
 	d.files()
 	if d.DataDir != "" {
 		d.dataDir()
@@ -98,6 +116,7 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	if d.TLS != nil {
 		transport = credentials.NewTLS(d.TLS)
 	}
+
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
 	if d.Credentials != nil {
 		options = append(options, grpc.WithPerRPCCredentials(d.Credentials))
@@ -113,14 +132,17 @@ func (d *Doctor) http() (*http.Client, string) {
 	if d.TLS == nil {
 		return &http.Client{Timeout: d.timeout()}, "http"
 	}
-	return &http.Client{Timeout: d.timeout(), Transport: &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}}, "https"
+
+	transport := &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}
+	return &http.Client{Timeout: d.timeout(), Transport: transport}, "https"
 }
 
-func span(d time.Duration) string {
-	if d < 10*time.Millisecond {
-		return d.Round(10 * time.Microsecond).String()
+// span formats a duration. Short ones, such as round trips, keep fractions of a millisecond.
+func span(duration time.Duration) string {
+	if duration < 10*time.Millisecond {
+		return duration.Round(10 * time.Microsecond).String()
 	}
-	return render.Span(d)
+	return render.Span(duration)
 }
 
 // withPort returns a dialable form of an address that a member reports for itself. If the host is
@@ -131,11 +153,12 @@ func withPort(addr, reached string) string {
 	if err != nil {
 		return addr
 	}
+
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		if unixsocket.Is(reached) {
 			host = "localhost"
-		} else if h, _, err := net.SplitHostPort(reached); err == nil {
-			host = h
+		} else if reachedHost, _, err := net.SplitHostPort(reached); err == nil {
+			host = reachedHost
 		}
 	}
 	return net.JoinHostPort(host, port)
@@ -176,20 +199,28 @@ type Finding struct {
 // Report collects findings in the order of the checks.
 type Report struct{ Findings []Finding }
 
-func (r *Report) add(g Grade, check, subject, fix, format string, args ...any) {
-	r.Findings = append(r.Findings, Finding{Grade: g, Check: check, Subject: subject, Found: fmt.Sprintf(format, args...), Mend: fix})
+// add adds a finding. fix is the suggested remedy, or empty, and format says what was found.
+func (r *Report) add(grade Grade, check, subject, fix, format string, args ...any) {
+	r.Findings = append(r.Findings, Finding{
+		Grade:   grade,
+		Check:   check,
+		Subject: subject,
+		Found:   fmt.Sprintf(format, args...),
+		Mend:    fix,
+	})
 }
 
+// good adds the finding of a check that passed.
 func (r *Report) good(check, subject, format string, args ...any) {
 	r.add(Good, check, subject, "", format, args...)
 }
 
-// Count returns the number of findings with grade g.
-func (r *Report) Count(g Grade) (n int) {
+// Count returns the number of findings with the given grade.
+func (r *Report) Count(grade Grade) (count int) {
 	for i := range r.Findings {
-		if r.Findings[i].Grade == g {
-			n++
+		if r.Findings[i].Grade == grade {
+			count++
 		}
 	}
-	return n
+	return count
 }

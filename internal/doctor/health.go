@@ -15,6 +15,10 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
+// This file reports the health of the cluster's work: its backups, schedules, queues, alerts and
+// quarantined tasks. The verdicts are the leader's, so the doctor agrees with the API and the
+// metrics.
+
 // maxNamed is how many unhealthy schedules, queues with one verdict, and quarantined tasks get a
 // finding of their own.
 const maxNamed = 20
@@ -29,31 +33,44 @@ func (d *Doctor) work(ctx context.Context) {
 	if len(d.members) == 0 {
 		return
 	}
+
 	err := status.Error(codes.Unavailable, "there is no leader")
 	if conn != nil {
 		defer conn.Close()
 		err = nil
 	}
-	for _, check := range []struct {
+
+	checks := []struct {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
 	}{
-		{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}, {"token", d.tokenExpiry},
+		{"backup", d.backupVerdicts},
+		{"schedule", d.schedules},
+		{"queue", d.queues},
+		{"quota", d.quotas},
+		{"alert", d.alerts},
+		{"token", d.tokenExpiry},
 		{"task", d.quarantined}, // last, because it scans the dead letters and may time out
-	} {
-		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable { // otherwise it would wait for the same leader
+	}
+	for _, check := range checks {
+		// Once the leader has not responded, the remaining checks report the same error, because each
+		// of them would wait for the same leader.
+		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable {
 			ctx, cancel := context.WithTimeout(ctx, 5*d.timeout())
 			err = check.run(ctx, conn)
 			cancel()
 		}
 		if err != nil && status.Code(err) != codes.Unimplemented {
-			d.add(Unknown, check.name, "all", "", "cannot read the health: %s", status.Convert(err).Message())
+			d.add(Unknown, check.name, "all", "",
+				"cannot read the health: %s", status.Convert(err).Message())
 		}
 	}
 }
 
+// backupVerdicts fetches the leader's verdicts for reportBackupHealth.
 func (d *Doctor) backupVerdicts(ctx context.Context, conn *grpc.ClientConn) error {
-	resp, err := rowlockv1.NewClusterServiceClient(conn).GetBackupHealth(ctx, &rowlockv1.GetBackupHealthRequest{})
+	client := rowlockv1.NewClusterServiceClient(conn)
+	resp, err := client.GetBackupHealth(ctx, &rowlockv1.GetBackupHealthRequest{})
 	if err != nil {
 		return err
 	}
@@ -70,18 +87,23 @@ func (d *Doctor) reportBackupHealth() {
 	d.backupVerdict("archive", "log", d.backupHealth.GetArchive())
 }
 
-func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth) {
+// backupVerdict adds the finding for the backups or the log archive, if they are configured.
+func (d *Doctor) backupVerdict(check, subject string, health *rowlockv1.BackupHealth) {
+	// The API reports the cause only as text.
+	damaged := strings.Contains(health.GetReason(), archive.ErrDamaged.Error())
 	switch {
-	case h.GetUnhealthy() && strings.Contains(h.GetReason(), archive.ErrDamaged.Error()): // The API reports the cause only as text.
-		d.add(Bad, check, subject, "find out what damaged the file, and check what can be restored: "+
-			"rowlock backup verify --log --from DESTINATION", "%s", phrase(h.GetReason()))
-	case h.GetUnhealthy():
-		d.add(Bad, check, subject, "check the destination, which may be full, missing or rejecting the credentials, and the leader's log",
-			"%s", phrase(h.GetReason()))
-	case h.GetVerdict() == "ok":
-		d.good(check, subject, "%s", phrase(h.GetReason()))
-	case h.GetVerdict() != "not_configured":
-		d.add(Unknown, check, subject, "", "%s", phrase(h.GetReason()))
+	case health.GetUnhealthy() && damaged:
+		d.add(Bad, check, subject,
+			"find out what damaged the file, and check what can be restored: rowlock backup verify --log --from DESTINATION",
+			"%s", phrase(health.GetReason()))
+	case health.GetUnhealthy():
+		d.add(Bad, check, subject,
+			"check the destination, which may be full, missing or rejecting the credentials, and the leader's log",
+			"%s", phrase(health.GetReason()))
+	case health.GetVerdict() == "ok":
+		d.good(check, subject, "%s", phrase(health.GetReason()))
+	case health.GetVerdict() != "not_configured":
+		d.add(Unknown, check, subject, "", "%s", phrase(health.GetReason()))
 	}
 }
 
@@ -91,33 +113,40 @@ func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth)
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
 	skipping, paused := 0, 0
-	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000}); ; {
-		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, request)
+	req := &rowlockv1.ListSchedulesRequest{Limit: 1000}
+	for {
+		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, req)
 		if err != nil {
 			return err
 		}
-		for _, s := range page.GetSchedules() {
-			if s.GetPaused() {
+
+		for _, schedule := range page.GetSchedules() {
+			if schedule.GetPaused() {
 				paused++
 			}
-			h := s.GetHealth()
-			if h == nil {
-				d.add(Unknown, "schedule", "all", "upgrade the servers", "the leader does not report the health of schedules")
+			health := schedule.GetHealth()
+			if health == nil {
+				d.add(Unknown, "schedule", "all",
+					"upgrade the servers",
+					"the leader does not report the health of schedules")
 				return nil
 			}
-			if h.GetUnhealthy() {
-				unhealthy.add(s)
-			} else if h.GetLostTicks() > 0 && !s.GetPaused() && skipping < maxNamed {
+			if health.GetUnhealthy() {
+				unhealthy.add(schedule)
+			} else if health.GetLostTicks() > 0 && !schedule.GetPaused() && skipping < maxNamed {
 				skipping++
-				reason := strings.TrimSuffix(h.GetReason(), ".")
-				d.add(Good, "schedule", s.GetName(), "", "its latest tick created no run, but it is still healthy: %s", reason)
+				reason := strings.TrimSuffix(health.GetReason(), ".")
+				d.good("schedule", schedule.GetName(),
+					"its latest tick created no run, but it is still healthy: %s", reason)
 			}
 		}
-		request.Cursor = page.GetNextCursor()
-		if request.Cursor == "" {
+
+		req.Cursor = page.GetNextCursor()
+		if req.Cursor == "" {
 			break
 		}
 	}
+
 	unhealthy.report(d)
 	d.pausedSchedules(paused)
 	return nil
@@ -138,51 +167,76 @@ type unhealthySchedule struct {
 	turn   int // its position among the unhealthy schedules of its queue
 }
 
-func (u *unhealthySchedules) add(s *rowlockv1.Schedule) {
-	queue := s.GetTask().GetQueue()
-	if tasks := slices.Concat(s.GetWorkflow().GetTasks(), s.GetBatch().GetTasks()); len(tasks) > 0 {
+// add counts an unhealthy schedule, and keeps it if it is among the first maxNamed by turn.
+func (u *unhealthySchedules) add(schedule *rowlockv1.Schedule) {
+	queue := schedule.GetTask().GetQueue()
+	tasks := slices.Concat(schedule.GetWorkflow().GetTasks(), schedule.GetBatch().GetTasks())
+	if len(tasks) > 0 {
 		queue = tasks[0].GetQueue()
 	}
+
 	if u.byQueue == nil {
 		u.byQueue = map[string]int{}
 	}
+
 	u.total++
 	u.byQueue[queue]++
-	u.named = append(u.named, unhealthySchedule{s.GetName(), queue, s.GetHealth(), u.byQueue[queue]})
-	slices.SortStableFunc(u.named, func(a, b unhealthySchedule) int { return cmp.Compare(a.turn, b.turn) })
+
+	u.named = append(u.named, unhealthySchedule{
+		name:   schedule.GetName(),
+		queue:  queue,
+		health: schedule.GetHealth(),
+		turn:   u.byQueue[queue],
+	})
+	slices.SortStableFunc(u.named, func(a, b unhealthySchedule) int {
+		return cmp.Compare(a.turn, b.turn)
+	})
 	u.named = u.named[:min(len(u.named), maxNamed)]
 }
 
+// report adds a finding for each chosen schedule, and one that counts the rest.
 func (u *unhealthySchedules) report(d *Doctor) {
-	for _, s := range u.named {
-		d.add(Warning, "schedule", s.name, "see its runs in queue "+s.queue+": rowlock schedule get "+s.name,
-			"%s: %s", strings.ReplaceAll(s.health.GetVerdict(), "_", " "), strings.TrimSuffix(s.health.GetReason(), "."))
+	for _, schedule := range u.named {
+		verdict := strings.ReplaceAll(schedule.health.GetVerdict(), "_", " ")
+		d.add(Warning, "schedule", schedule.name,
+			"see its runs in queue "+schedule.queue+": rowlock schedule get "+schedule.name,
+			"%s: %s", verdict, strings.TrimSuffix(schedule.health.GetReason(), "."))
 	}
 	if more := u.total - len(u.named); more > 0 {
-		d.add(Warning, "schedule", "all", "list them: rowlock schedule list --unhealthy --all", "%d more are unhealthy", more)
+		d.add(Warning, "schedule", "all",
+			"list them: rowlock schedule list --unhealthy --all",
+			"%d more are unhealthy", more)
 	}
 }
 
 // queues reports the unhealthy queues. They are warnings, because the cluster itself works, and
 // workers may be scaled to zero on purpose.
 func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
-	found := map[string]int{} // by verdict, so that queues without workers leave room for the stuck ones
+	// The limit applies to each verdict, so that queues without workers leave room for the stuck ones.
+	found := map[string]int{}
 	var warnings queueWarnings
-	err := eachQueue(ctx, conn, false, func(q *rowlockv1.Queue) {
-		warnings.add(d, q)
-		h := q.GetHealth()
-		if !h.GetUnhealthy() {
+
+	err := eachQueue(ctx, conn, false /* stale */, func(queue *rowlockv1.Queue) {
+		warnings.add(d, queue)
+		health := queue.GetHealth()
+		if !health.GetUnhealthy() {
 			return
 		}
-		verdict := strings.ReplaceAll(h.GetVerdict(), "_", " ")
+
+		verdict := strings.ReplaceAll(health.GetVerdict(), "_", " ")
 		found[verdict]++
 		if found[verdict] <= maxNamed {
-			d.add(Warning, "queue", q.GetName(), "see all reasons: rowlock task explain "+h.GetTaskId(), "%s: %s", verdict, phrase(h.GetReason()))
+			d.add(Warning, "queue", queue.GetName(),
+				"see all reasons: rowlock task explain "+health.GetTaskId(),
+				"%s: %s", verdict, phrase(health.GetReason()))
 		}
 	})
+
 	for _, verdict := range slices.Sorted(maps.Keys(found)) {
 		if more := found[verdict] - maxNamed; more > 0 {
-			d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%s: %d more queues", verdict, more)
+			d.add(Warning, "queue", "all",
+				"list them: rowlock queue list --all",
+				"%s: %d more queues", verdict, more)
 		}
 	}
 	warnings.reportRest(d)
@@ -193,39 +247,52 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 // outcome.
 func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
 	const where = `reason == "poison"`
-	request := &rowlockv1.ListTasksRequest{
-		States: []rowlockv1.Task_State{rowlockv1.Task_dead_letter}, Where: where, OmitPayload: true, Limit: maxNamed + 1,
+	req := &rowlockv1.ListTasksRequest{
+		States:      []rowlockv1.Task_State{rowlockv1.Task_dead_letter},
+		Where:       where,
+		OmitPayload: true,
+		Limit:       maxNamed + 1,
 	}
-	for named := 0; ; {
-		page, err := rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, request)
+	named := 0
+	for {
+		page, err := rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, req)
 		if status.Code(err) == codes.PermissionDenied { // a producer's or worker's token may not list tasks
 			return nil
 		}
-		for _, t := range page.GetTasks() {
+
+		for _, dead := range page.GetTasks() {
 			if named == maxNamed {
-				d.add(Warning, "task", "all", "list them: rowlock dlq list --where '"+where+"'", "more than %d tasks are quarantined", maxNamed)
+				d.add(Warning, "task", "all",
+					"list them: rowlock dlq list --where '"+where+"'",
+					"more than %d tasks are quarantined", maxNamed)
 				return nil
 			}
 			named++
-			d.add(Warning, "task", t.GetId(), "check the workers' logs and memory limits, and see: rowlock task explain "+t.GetId(),
-				"quarantined in queue %s, because its workers died or reported no outcome", t.GetQueue())
+			d.add(Warning, "task", dead.GetId(),
+				"check the workers' logs and memory limits, and see: rowlock task explain "+dead.GetId(),
+				"quarantined in queue %s, because its workers died or reported no outcome",
+				dead.GetQueue())
 		}
-		request.Cursor = page.GetNextCursor()
-		if request.Cursor == "" {
+
+		req.Cursor = page.GetNextCursor()
+		if req.Cursor == "" {
 			return err
 		}
 	}
 }
 
 // eachQueue calls visit for every queue that the caller can see.
-func eachQueue(ctx context.Context, conn *grpc.ClientConn, stale bool, visit func(*rowlockv1.Queue)) error {
-	for request := (&rowlockv1.ListQueuesRequest{Limit: 1000, Stale: stale}); ; {
-		page, err := rowlockv1.NewQueueServiceClient(conn).ListQueues(ctx, request)
+func eachQueue(
+	ctx context.Context, conn *grpc.ClientConn, stale bool, visit func(*rowlockv1.Queue),
+) error {
+	req := &rowlockv1.ListQueuesRequest{Limit: 1000, Stale: stale}
+	for {
+		page, err := rowlockv1.NewQueueServiceClient(conn).ListQueues(ctx, req)
 		for _, q := range page.GetQueues() {
 			visit(q)
 		}
-		request.Cursor = page.GetNextCursor()
-		if request.Cursor == "" {
+		req.Cursor = page.GetNextCursor()
+		if req.Cursor == "" {
 			return err
 		}
 	}
@@ -234,14 +301,17 @@ func eachQueue(ctx context.Context, conn *grpc.ClientConn, stale bool, visit fun
 // alerts reports the alerts that cannot be delivered. Only admins may list alerts, and a client is
 // not expected to be one.
 func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
-	list, err := rowlockv1.NewAlertServiceClient(conn).ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
+	client := rowlockv1.NewAlertServiceClient(conn)
+	list, err := client.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
 	if d.ClientOnly && status.Code(err) == codes.PermissionDenied {
 		return nil
 	}
-	for _, a := range list.GetAlerts() {
-		if a.GetProblem() != "" {
-			d.add(Warning, "alert", a.GetName(), "repair the webhook, and check it: rowlock alert test "+a.GetName(),
-				"cannot notify %s: %s", a.GetWebhook(), a.GetProblem())
+
+	for _, alert := range list.GetAlerts() {
+		if alert.GetProblem() != "" {
+			d.add(Warning, "alert", alert.GetName(),
+				"repair the webhook, and check it: rowlock alert test "+alert.GetName(),
+				"cannot notify %s: %s", alert.GetWebhook(), alert.GetProblem())
 		}
 	}
 	return err

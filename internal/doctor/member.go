@@ -15,14 +15,17 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// clockWarning and clockBad are the thresholds for a member's clock offset from this machine or
-// from another member.
-const clockWarning, clockBad = 500 * time.Millisecond, 5 * time.Second
+// The thresholds for a member's clock offset from this machine or from another member.
+const (
+	clockWarning = 500 * time.Millisecond
+	clockBad     = 5 * time.Second
+)
 
 // isFormingMessage reports whether text is the response of a server that has not joined a cluster
 // yet. Older versions say "group".
 func isFormingMessage(text string) bool {
-	return strings.Contains(text, "waits for its cluster") || strings.Contains(text, "waits for its group")
+	return strings.Contains(text, "waits for its cluster") ||
+		strings.Contains(text, "waits for its group")
 }
 
 // minRoundTrips is the number of requests of which the fastest gives the round-trip time. If all of
@@ -46,7 +49,14 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 		return
 	}
 	d.examined[addr] = true
-	if !d.checkPort(ctx, "API", addr) || !d.checkTLS(ctx, addr) {
+
+	// Each step needs the one before it, and reports its own failure.
+	usable := d.checkPort(ctx, "API", addr)
+	if !usable {
+		return
+	}
+	usable = d.checkTLS(ctx, addr)
+	if !usable {
 		return
 	}
 	conn, err := d.dial(addr)
@@ -55,51 +65,74 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 		return
 	}
 	defer conn.Close()
-	if !d.health(ctx, conn, addr) {
+	usable = d.health(ctx, conn, addr)
+	if !usable {
 		return
 	}
-	m := &member{addr: addr}
-	trip := d.measure(ctx, conn, m)
-	if m.status == nil {
+	examined := &member{addr: addr}
+	trip := d.measure(ctx, conn, examined)
+	if examined.status == nil {
 		return
 	}
-	id := m.status.GetNodeId()
-	if m.status.GetRole() == "forming" {
+
+	id := examined.status.GetNodeId()
+	if examined.status.GetRole() == "forming" {
 		d.explained = true
-		d.add(Bad, "group", id, "start the other servers with the same --join and --bootstrap-expect, "+
-			"and check that they can reach each other's API ports",
-			"it is waiting to join a cluster: %s", cmp.Or(m.status.GetDegraded(), "the other servers have not been found"))
+		problem := cmp.Or(examined.status.GetDegraded(), "the other servers have not been found")
+		d.add(Bad, "group", id,
+			"start the other servers with the same --join and --bootstrap-expect, and check that they can reach each other's API ports",
+			"it is waiting to join a cluster: %s", problem)
 		return
 	}
-	if !d.ClientOnly { // On this connection, because a load balancer may send the next one to another member.
+
+	// The settings are fetched on this connection, because a load balancer may send the next one to
+	// another member.
+	if !d.ClientOnly {
 		d.settings[addr] = d.fetchSettings(ctx, conn)
 	}
 	for _, other := range d.members {
-		if other.status.GetNodeId() == id && other.status.GetClusterId() == m.status.GetClusterId() {
+		sameCluster := other.status.GetClusterId() == examined.status.GetClusterId()
+		if sameCluster && other.status.GetNodeId() == id {
 			return // The member was already examined at another address.
 		}
 	}
-	d.members = append(d.members, m)
+	d.members = append(d.members, examined)
+
+	d.checkRoundTrip(examined, trip)
+	d.version(examined)
+	d.checkHeldLevel(examined)
+	d.clock(examined)
+	d.checkAgreedTime(examined)
+	d.checkDegraded(ctx, conn, examined)
+}
+
+// checkRoundTrip reports the latency from this machine to a member.
+func (d *Doctor) checkRoundTrip(member *member, trip time.Duration) {
 	grade, fix := Good, ""
 	if trip > slowRoundTrip {
-		grade, fix = Warning, "latency from this host is high: run workers and producers closer to the servers, "+
-			"and members close to each other"
+		grade = Warning
+		fix = "latency from this host is high: run workers and producers closer to the servers, and members close to each other"
 	}
-	d.add(grade, "round trip", addr, fix, "%s to %s", span(trip), id)
-	d.version(m)
-	d.checkHeldLevel(m)
-	d.clock(m)
-	d.checkAgreedTime(m)
-	if reason := otherProblems(m); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
-		fix := "check the member's log and disk"
-		switch {
-		case m.wasRemoved():
-			fix = "stop it, and remove its address from the clients and from --addr"
-		case m.mayBeSecondCluster():
-			fix = "follow the advice that fits: its log names the cluster that dials it"
-		}
-		d.add(Bad, "degraded", id, fix, "%s", reason)
+	d.add(grade, "round trip", member.addr, fix, "%s to %s", span(trip), member.status.GetNodeId())
+}
+
+// checkDegraded reports the problems that a member states in its status, unless the check of its
+// disk or of its memory reports them.
+func (d *Doctor) checkDegraded(ctx context.Context, conn *grpc.ClientConn, member *member) {
+	reason := otherProblems(member)
+	reported := d.checkDiskFull(ctx, conn, member)
+	if reported || reason == "" || d.reportsMemory(reason) {
+		return
 	}
+
+	fix := "check the member's log and disk"
+	switch {
+	case member.wasRemoved():
+		fix = "stop it, and remove its address from the clients and from --addr"
+	case member.mayBeSecondCluster():
+		fix = "follow the advice that fits: its log names the cluster that dials it"
+	}
+	d.add(Bad, "degraded", member.status.GetNodeId(), fix, "%s", reason)
 }
 
 // wasRemoved reports whether a member says that it was removed from its cluster.
@@ -118,15 +151,18 @@ func (m *member) mayBeSecondCluster() bool {
 func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
+
 	resp, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	switch {
-	case err != nil && (status.Code(err) == codes.Unimplemented || isFormingMessage(err.Error())): // GetStatus will give details.
+	case err != nil && (status.Code(err) == codes.Unimplemented || isFormingMessage(err.Error())):
+		// GetStatus gives the details.
 	case err != nil:
 		d.diagnoseRequestError(ctx, addr, err)
 		return false
 	case resp.GetStatus() != healthpb.HealthCheckResponse_SERVING:
-		d.add(Bad, "health", addr, "see the cluster findings below: "+
-			"a member is not ready while it has no leader or is shutting down", "it is not ready: %s", resp.GetStatus())
+		d.add(Bad, "health", addr,
+			"see the cluster findings below: a member is not ready while it has no leader or is shutting down",
+			"it is not ready: %s", resp.GetStatus())
 	default:
 		d.good("health", addr, "serving")
 	}
@@ -135,67 +171,87 @@ func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string)
 
 // measure requests the member's status several times and returns the shortest round trip. It keeps
 // the status from that request, which gives the most accurate clock offset.
-func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) (best time.Duration) {
+func (d *Doctor) measure(
+	ctx context.Context, conn *grpc.ClientConn, member *member,
+) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
-		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience) // it waits for a leader before it refuses a token
+		// A member waits for a leader before it refuses a token.
+		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)
 		sent := d.Now()
 		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
 		trip := d.Now().Sub(sent)
 		cancel()
 		if err != nil {
-			if m.status == nil {
-				d.diagnoseRequestError(ctx, m.addr, err)
+			if member.status == nil {
+				d.diagnoseRequestError(ctx, member.addr, err)
 			}
 			return best
 		}
-		if m.status != nil && trip >= best {
+
+		if member.status != nil && trip >= best {
 			continue
 		}
-		best, m.status = trip, resp
+		best = trip
+		member.status = resp
 		if resp.GetWallTime() != nil {
-			m.offset, m.hasOffset = resp.GetWallTime().AsTime().Sub(sent.Add(trip/2)), true
+			// The member is assumed to have read its clock halfway through the round trip.
+			member.offset = resp.GetWallTime().AsTime().Sub(sent.Add(trip / 2))
+			member.hasOffset = true
 		}
 	}
 	return best
 }
 
-func (d *Doctor) version(m *member) {
-	id, v := m.status.GetNodeId(), m.status.GetVersion()
-	if v != d.Own {
-		d.add(Warning, "version", id, "use the same version as the server, except during an upgrade", "%s, but this program is %s", v, d.Own)
+// version compares a member's version with this program's.
+func (d *Doctor) version(member *member) {
+	id := member.status.GetNodeId()
+	version := member.status.GetVersion()
+	if version != d.Own {
+		d.add(Warning, "version", id,
+			"use the same version as the server, except during an upgrade",
+			"%s, but this program is %s", version, d.Own)
 		return
 	}
-	d.good("version", id, "%s, feature level %d of %d", v, m.status.GetFeatureLevel(), m.status.GetSupportedLevel())
+	d.good("version", id, "%s, feature level %d of %d",
+		version, member.status.GetFeatureLevel(), member.status.GetSupportedLevel())
 }
 
 // checkHeldLevel reports a --max-feature-level that withholds features, or that was set after the
 // level had risen.
-func (d *Doctor) checkHeldLevel(m *member) {
-	s := m.status
-	switch held := s.GetMaxFeatureLevel(); {
-	case held == 0 || held >= s.GetSupportedLevel():
-	case held < s.GetFeatureLevel():
-		d.add(Warning, "feature level", s.GetNodeId(), "remove the setting; to return to that level, restore a backup",
-			"--max-feature-level is %d, but the cluster is already at level %d", held, s.GetFeatureLevel())
+func (d *Doctor) checkHeldLevel(member *member) {
+	reported := member.status
+	switch held := reported.GetMaxFeatureLevel(); {
+	case held == 0 || held >= reported.GetSupportedLevel():
+	case held < reported.GetFeatureLevel():
+		d.add(Warning, "feature level", reported.GetNodeId(),
+			"remove the setting; to return to that level, restore a backup",
+			"--max-feature-level is %d, but the cluster is already at level %d",
+			held, reported.GetFeatureLevel())
 	default:
-		d.add(Warning, "feature level", s.GetNodeId(), "when you no longer need to roll back, restart the member without the setting",
-			"held at %d by --max-feature-level; this version supports %d", held, s.GetSupportedLevel())
+		d.add(Warning, "feature level", reported.GetNodeId(),
+			"when you no longer need to roll back, restart the member without the setting",
+			"held at %d by --max-feature-level; this version supports %d",
+			held, reported.GetSupportedLevel())
 	}
 }
 
-func (d *Doctor) clock(m *member) {
-	id := m.status.GetNodeId()
-	if !m.hasOffset {
-		d.add(Unknown, "clock", id, "", "the member runs an older version that does not report its time")
+// clock compares a member's clock with this machine's.
+func (d *Doctor) clock(member *member) {
+	id := member.status.GetNodeId()
+	if !member.hasOffset {
+		d.add(Unknown, "clock", id, "",
+			"the member runs an older version that does not report its time")
 		return
 	}
-	grade, fix := gradeClock(m.offset)
-	d.add(grade, "clock", id, fix, "%s%s from the local clock", sign(m.offset), span(m.offset.Abs()))
+	grade, fix := gradeClock(member.offset)
+	d.add(grade, "clock", id, fix, "%s%s from the local clock",
+		sign(member.offset), span(member.offset.Abs()))
 }
 
 func gradeClock(offset time.Duration) (Grade, string) {
-	return gradeBy(offset.Abs(), clockWarning, clockBad, "synchronize the clocks with NTP or chrony: scheduled tasks follow the majority's clocks")
+	return gradeBy(offset.Abs(), clockWarning, clockBad,
+		"synchronize the clocks with NTP or chrony: scheduled tasks follow the majority's clocks")
 }
 
 func sign(d time.Duration) string {

@@ -20,9 +20,10 @@ const (
 	scanTimeout = 30 * time.Second
 	// slowRoundTrip is the latency above which commits and heartbeats are noticeably delayed.
 	slowRoundTrip = 100 * time.Millisecond
-	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning
-	// and Bad.
-	expiresSoon, expiresNow = 30 * 24 * time.Hour, 3 * 24 * time.Hour
+	// expiresSoon is the remaining lifetime below which a certificate is graded Warning.
+	expiresSoon = 30 * 24 * time.Hour
+	// expiresNow is the remaining lifetime below which it is graded Bad.
+	expiresNow = 3 * 24 * time.Hour
 )
 
 // timeout returns the limit for a DNS lookup, a connection attempt or a simple request.
@@ -38,16 +39,20 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	if net.ParseIP(host) != nil || d.resolved[host] {
 		return true
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	start := d.Now()
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
-		d.add(Bad, "dns", host, "check the name, the service and the resolver (/etc/resolv.conf); in Kubernetes, "+
-			"the pod must be running, the headless service must publish not-ready addresses, "+
-			"and network policies must allow port 53", "the name does not resolve: %s", lastCause(err))
+		d.add(Bad, "dns", host,
+			"check the name, the service and the resolver (/etc/resolv.conf); in Kubernetes, "+
+				"the pod must be running, the headless service must publish not-ready addresses, "+
+				"and network policies must allow port 53",
+			"the name does not resolve: %s", lastCause(err))
 		return false
 	}
+
 	d.resolved[host] = true
 	d.good("dns", host, "%s in %s", strings.Join(ips, ", "), span(d.Now().Sub(start)))
 	return true
@@ -56,12 +61,18 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 // checkPort reports whether addr accepts a connection, and adds a finding.
 func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	network, address := unixsocket.Split(addr)
-	if network == "tcp" && !d.resolve(ctx, addr) {
-		return false
+	if network == "tcp" {
+		resolved := d.resolve(ctx, addr)
+		if !resolved {
+			return false
+		}
 	}
+
 	dial := (&net.Dialer{Timeout: d.timeout()}).DialContext
 	if d.Dial != nil {
-		dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return d.Dial(ctx, addr) }
+		dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return d.Dial(ctx, addr)
+		}
 	}
 	start := d.Now()
 	conn, err := dial(ctx, network, address)
@@ -73,6 +84,7 @@ func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 		d.add(Bad, "port", what+" "+addr, fix, "%s", lastCause(err))
 		return false
 	}
+
 	trip := d.Now().Sub(start)
 	_ = conn.Close() // The connection was only a test.
 	d.good("port", what+" "+addr, "open, connected in %s", span(trip))
@@ -85,25 +97,30 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	if d.TLS == nil {
 		return true
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	config := d.TLS.Clone()
 	config.NextProtos = []string{"h2"}
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
 	if errors.As(err, new(tls.RecordHeaderError)) {
-		d.add(Bad, "tls", addr, "use the API port (default 7300), or omit --tls-ca if the servers do not use TLS", "this port does not use TLS")
+		d.add(Bad, "tls", addr,
+			"use the API port (default 7300), or omit --tls-ca if the servers do not use TLS",
+			"this port does not use TLS")
 		return false
 	}
 	if err != nil {
-		d.add(Bad, "tls", addr, "check that the server's certificate covers this name and is signed by the CA in --tls-ca, "+
-			"and that the clocks are correct",
+		d.add(Bad, "tls", addr,
+			"check that the server's certificate covers this name and is signed by the CA in --tls-ca, and that the clocks are correct",
 			"%s", lastCause(err))
 		return false
 	}
 	defer conn.Close()
+
 	if secured, ok := conn.(*tls.Conn); ok {
 		state := secured.ConnectionState()
-		d.good("tls", addr, "%s, %s", tls.VersionName(state.Version), tls.CipherSuiteName(state.CipherSuite))
+		d.good("tls", addr, "%s, %s",
+			tls.VersionName(state.Version), tls.CipherSuiteName(state.CipherSuite))
 		if len(state.PeerCertificates) > 0 {
 			d.checkCertificate("certificate", addr, state.PeerCertificates[0])
 		}
@@ -129,10 +146,13 @@ func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 	grade, fix := Good, ""
 	switch {
 	case left < expiresNow:
-		grade, fix = Bad, "issue a new certificate now: Rowlock servers and workers reload it without a restart"
+		grade = Bad
+		fix = "issue a new certificate now: Rowlock servers and workers reload it without a restart"
 	case left < expiresSoon:
-		grade, fix = Warning, "issue a new certificate before it expires"
+		grade = Warning
+		fix = "issue a new certificate before it expires"
 	}
+
 	when := end.UTC().Format(time.RFC3339)
 	if left < 0 {
 		d.add(grade, check, subject, fix, "expired on %s", when)

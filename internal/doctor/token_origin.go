@@ -14,21 +14,29 @@ const anonymousName = "anonymous"
 
 // checkTokenOrigin reports the valid tokens of a name, and its OIDC grant, if a caller without a
 // token created them. Anyone who could reach the server at the time may hold them.
-func (d *Doctor) checkTokenOrigin(t *rowlockv1.Token) {
-	name := t.GetName()
+func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
+	name := token.GetName()
 	suspect := func(creator string, end *timestamppb.Timestamp) bool {
 		// Before 0.8.0, a server without access control recorded no creator.
-		return cmp.Or(creator, t.GetCreatedBy(), anonymousName) == anonymousName && (end == nil || end.AsTime().After(d.Now()))
+		anonymous := cmp.Or(creator, token.GetCreatedBy(), anonymousName) == anonymousName
+		return anonymous && (end == nil || end.AsTime().After(d.Now()))
 	}
-	revoke := "unless you created it: rowlock token revoke " + name
-	if t.GetSubject()+t.GetGroup() != "" && suspect(t.GetCreatedBy(), t.GetExpiresAt()) {
-		d.add(Warning, "token", name, "rowlock token revoke "+name+"; if you created it, create it again with an admin token",
+
+	hasGrant := token.GetSubject()+token.GetGroup() != ""
+	if hasGrant && suspect(token.GetCreatedBy(), token.GetExpiresAt()) {
+		d.add(Warning, "token", name,
+			"rowlock token revoke "+name+"; if you created it, create it again with an admin token",
 			"its OIDC grant was created without authentication")
 	}
-	for _, s := range t.GetSecrets() {
-		if !s.GetSession() && suspect(s.GetCreatedBy(), s.GetExpiresAt()) {
-			d.add(Warning, "token", name, fmt.Sprintf("%s; otherwise, with an admin token: rowlock token rotate %s --overlap 0 --out FILE", revoke, name),
-				"its token %s was created without authentication", s.GetId())
+
+	revoke := "unless you created it: rowlock token revoke " + name
+	for _, secret := range token.GetSecrets() {
+		if !secret.GetSession() && suspect(secret.GetCreatedBy(), secret.GetExpiresAt()) {
+			fix := fmt.Sprintf(
+				"%s; otherwise, with an admin token: rowlock token rotate %s --overlap 0 --out FILE",
+				revoke, name)
+			d.add(Warning, "token", name, fix,
+				"its token %s was created without authentication", secret.GetId())
 		}
 	}
 }
