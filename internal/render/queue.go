@@ -36,6 +36,7 @@ type Queue struct {
 	Settings            QueueSettings `json:"settings"`
 	Health              QueueHealth   `json:"health"`
 	Quotas              []Quota       `json:"quotas,omitempty" api:"-"` // set only by 'queue get'
+
 	// Holds has the holds on the whole queue, on kinds and on the first few keys. MoreHolds reports
 	// that further keys are held. A list of queues has neither.
 	Holds     []Hold `json:"holds,omitempty" api:"-"`
@@ -97,14 +98,18 @@ func (r *Rate) text() string {
 // BurstNote states how many tasks a rate can start in one period, or returns "" if that is no more
 // than its number. flag sets the burst. A full bucket starts its burst at once, and then a task
 // after each interval of the period but the last.
-func BurstNote(r *rowlockv1.Rate, flag string) string {
-	burst := cmp.Or(r.GetBurst(), r.GetTasks())
+func BurstNote(rate *rowlockv1.Rate, flag string) string {
+	burst := cmp.Or(rate.GetBurst(), rate.GetTasks())
 	if burst <= 1 {
 		return ""
 	}
-	period := seconds(cmp.Or(r.GetPerSeconds(), 1))
-	return fmt.Sprintf("A rate of %d in %s with a burst of %d can start up to %d tasks in the first %[2]s, and after an idle period. "+
-		"To stay within %[1]d, set %[5]s 1.", r.GetTasks(), period, burst, uint64(r.GetTasks())+uint64(burst)-1, flag)
+
+	period := seconds(cmp.Or(rate.GetPerSeconds(), 1))
+	most := uint64(rate.GetTasks()) + uint64(burst) - 1
+	return fmt.Sprintf(
+		"A rate of %d in %s with a burst of %d can start up to %d tasks in the first %[2]s, and after an idle period. "+
+			"To stay within %[1]d, set %[5]s 1.",
+		rate.GetTasks(), period, burst, most, flag)
 }
 
 // NewQueue converts a queue from the API.
@@ -125,34 +130,44 @@ func (q Queue) mode() string {
 
 // Queues returns a function that adds a row for each queue.
 func Queues(now time.Time) func(*Table, []Queue) {
-	return func(t *Table, page []Queue) {
-		t.Head("name", "mode", "pending", "running", "scheduled", "blocked", "dead letter", "completed", "workers", "oldest")
-		for _, q := range page {
-			mode := q.mode()
-			if q.Health.Verdict == "stuck" { // the other columns show the other verdicts, and 80 characters have no room for more
-				mode += ",stuck"
-			}
-			mode += q.Health.marks()
-			if q.Held != nil {
-				mode += ",holds"
-			}
-			if q.OpenBreakers != nil {
-				mode += ",breaker"
-			}
-			t.Row(q.Name, mode, q.Pending, q.Running, q.Scheduled, q.Blocked, q.DeadLetter, q.CompletedTotal, q.Workers,
-				age(q.OldestPendingAt, now))
+	return func(table *Table, page []Queue) {
+		table.Head("name", "mode", "pending", "running", "scheduled", "blocked",
+			"dead letter", "completed", "workers", "oldest")
+		for _, queue := range page {
+			table.Row(queue.Name, queue.modeColumn(),
+				queue.Pending, queue.Running, queue.Scheduled, queue.Blocked,
+				queue.DeadLetter, queue.CompletedTotal, queue.Workers, age(queue.OldestPendingAt, now))
 		}
 	}
 }
 
-// Table adds the queue's details to t.
-func (q Queue) Table(t *Table, now time.Time) {
-	t.Pair("name", q.Name)
-	t.Pair("mode", q.mode())
-	q.Health.table(t)
-	q.OpenBreakers.Table(t, q.Name, math.MaxInt, now)
-	q.holdsTable(t, now)
-	for _, n := range []struct {
+// modeColumn returns the queue's mode for a list, followed by a mark for each notable condition.
+func (q Queue) modeColumn() string {
+	mode := q.mode()
+
+	// The other columns show the other verdicts, and 80 characters have no room for more.
+	if q.Health.Verdict == "stuck" {
+		mode += ",stuck"
+	}
+	mode += q.Health.marks()
+	if q.Held != nil {
+		mode += ",holds"
+	}
+	if q.OpenBreakers != nil {
+		mode += ",breaker"
+	}
+	return mode
+}
+
+// Table adds the queue's details to table.
+func (q Queue) Table(table *Table, now time.Time) {
+	table.Pair("name", q.Name)
+	table.Pair("mode", q.mode())
+	q.Health.table(table)
+	q.OpenBreakers.Table(table, q.Name, math.MaxInt, now)
+	q.holdsTable(table, now)
+
+	counts := []struct {
 		name  string
 		value uint64
 	}{
@@ -166,80 +181,90 @@ func (q Queue) Table(t *Table, now time.Time) {
 		{"completed in all", q.CompletedTotal},
 		{"cancelled in all", q.CancelledTotal},
 		{"failed attempts in all", q.FailedAttemptsTotal},
-	} {
-		t.Pair(n.name, fmt.Sprint(n.value))
 	}
-	t.Pair("oldest pending", Clock(q.OldestPendingAt, now))
-	t.Pair("history", fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes)))
-	t.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, func(n uint64) string { return fmt.Sprint(n) }))
-	t.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
+	for _, count := range counts {
+		table.Pair(count.name, fmt.Sprint(count.value))
+	}
+	table.Pair("oldest pending", Clock(q.OldestPendingAt, now))
+
+	table.Pair("history", fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes)))
+	decimal := func(n uint64) string { return fmt.Sprint(n) }
+	table.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, decimal))
+	table.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
 	if q.JournalBytes > 0 {
-		t.Pair("with journals", Size(q.LiveBytes+q.JournalBytes))
+		table.Pair("with journals", Size(q.LiveBytes+q.JournalBytes))
 	}
+
 	for i := range q.Quotas {
-		t.Pair("quota", q.Quotas[i].summary())
+		table.Pair("quota", q.Quotas[i].summary())
 	}
-	q.Settings.table(t)
+	q.Settings.table(table)
 }
 
-func (q Queue) holdsTable(t *Table, now time.Time) {
-	for _, h := range q.Holds {
-		t.Pair("hold", h.Summary(now))
+func (q Queue) holdsTable(table *Table, now time.Time) {
+	for _, hold := range q.Holds {
+		table.Pair("hold", hold.Summary(now))
 	}
 	if q.MoreHolds {
-		t.Pair("hold", fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name))
+		table.Pair("hold", fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name))
 	}
 	if q.Held != nil {
-		t.Pair("held", Count(*q.Held, "pending task"))
+		table.Pair("held", Count(*q.Held, "pending task"))
 	}
 }
 
 // live returns the number of tasks that count towards the queue's MaxTasks limit.
 func (q Queue) live() uint64 { return q.Pending + q.Running + q.Scheduled + q.Blocked }
 
-// usage formats n and its share of the limit most. A limit of 0 means unlimited.
-func usage(n, most uint64, text func(uint64) string) string {
-	if most == 0 {
-		return text(n)
+// usage formats an amount and its share of a limit. A limit of 0 means unlimited.
+func usage(used, limit uint64, format func(uint64) string) string {
+	if limit == 0 {
+		return format(used)
 	}
-	return fmt.Sprintf("%s of at most %s (%d%%)", text(n), text(most), uint64(float64(n)/float64(most)*100))
+	percent := uint64(float64(used) / float64(limit) * 100)
+	return fmt.Sprintf("%s of at most %s (%d%%)", format(used), format(limit), percent)
 }
 
-func (s QueueSettings) table(t *Table) {
+// table adds the settings that are set.
+func (s QueueSettings) table(table *Table) {
 	count := func(name string, n uint64) {
 		if n > 0 {
-			t.Pair(name, fmt.Sprint(n))
+			table.Pair(name, fmt.Sprint(n))
 		}
 	}
+
 	count("max attempts", uint64(s.MaxAttempts))
 	count("max worker deaths", uint64(s.MaxWorkerDeaths))
-	t.Pair("timeout", seconds(s.TimeoutSeconds))
-	t.Pair("time to live", seconds(s.TTLSeconds))
-	t.Pair("backoff", s.Backoff.text())
-	t.Pair("retention", seconds(s.RetentionSeconds))
+	table.Pair("timeout", seconds(s.TimeoutSeconds))
+	table.Pair("time to live", seconds(s.TTLSeconds))
+	table.Pair("backoff", s.Backoff.text())
+
+	table.Pair("retention", seconds(s.RetentionSeconds))
 	if s.RetentionBytes > 0 {
-		t.Pair("retention size", Size(s.RetentionBytes))
+		table.Pair("retention size", Size(s.RetentionBytes))
 	}
 	count("retention tasks", s.RetentionTasks)
 	if s.KeepStepValues {
-		t.Pair("keep step values", "yes")
+		table.Pair("keep step values", "yes")
 	}
+
 	count("max running", uint64(s.MaxRunning))
-	t.Pair("rate", s.Rate.text())
+	table.Pair("rate", s.Rate.text())
 	count("max running of a key", uint64(s.KeyMaxRunning))
-	t.Pair("rate of a key", s.KeyRate.text())
-	t.Pair("weights", weights(s.FairWeights))
-	t.Pair("fairness", s.fairness())
+	table.Pair("rate of a key", s.KeyRate.text())
+	table.Pair("weights", weights(s.FairWeights))
+	table.Pair("fairness", s.fairness())
 	if s.BegunFirst {
-		t.Pair("begun first", "yes")
+		table.Pair("begun first", "yes")
 	}
 	if s.Breaker != nil {
-		t.Pair("breaker", *s.Breaker)
+		table.Pair("breaker", *s.Breaker)
 	}
-	t.Pair("priority aging", seconds(s.PriorityAgingSeconds))
-	t.Pair("sticky wait", seconds(s.StickyWaitSeconds))
-	t.Pair("dead letter queue", s.DeadLetterQueue)
-	t.Pair("dead letter retention", seconds(s.DeadLetterRetentionSeconds))
+	table.Pair("priority aging", seconds(s.PriorityAgingSeconds))
+	table.Pair("sticky wait", seconds(s.StickyWaitSeconds))
+
+	table.Pair("dead letter queue", s.DeadLetterQueue)
+	table.Pair("dead letter retention", seconds(s.DeadLetterRetentionSeconds))
 }
 
 // fairness describes the fairness setting. It returns "" for the default.
@@ -253,6 +278,7 @@ func (s QueueSettings) fairness() string {
 	return *s.Fairness
 }
 
+// weights lists the weights of fair keys, sorted by key.
 func weights(byKey map[string]uint32) string {
 	var list []string
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
@@ -261,6 +287,7 @@ func weights(byKey map[string]uint32) string {
 	return strings.Join(list, ", ")
 }
 
+// text describes the backoff. It returns "" if b is nil.
 func (b *Backoff) text() string {
 	if b == nil {
 		return ""
@@ -272,22 +299,27 @@ func (b *Backoff) text() string {
 		}
 		return strings.Join(delays, ", ")
 	}
+
 	multiplier := ""
 	if b.Multiplier != 0 {
 		multiplier = fmt.Sprint(b.Multiplier)
 	}
-	return fmt.Sprintf("initial %s, maximum %s, multiplier %s", orDash(seconds(b.InitialSeconds)), orDash(seconds(b.MaximumSeconds)), orDash(multiplier))
+	return fmt.Sprintf("initial %s, maximum %s, multiplier %s",
+		orDash(seconds(b.InitialSeconds)), orDash(seconds(b.MaximumSeconds)), orDash(multiplier))
 }
 
 // Size formats a number of bytes with a binary unit.
-func Size(n uint64) string {
+func Size(size uint64) string {
 	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
+	if size < unit {
+		return fmt.Sprintf("%d B", size)
 	}
-	value, prefix := float64(n)/unit, 0
+
+	value := float64(size) / unit
+	prefix := 0
 	for value >= unit && prefix < 4 {
-		value, prefix = value/unit, prefix+1
+		value /= unit
+		prefix++
 	}
 	return fmt.Sprintf("%.1f %ciB", value, "KMGTP"[prefix])
 }

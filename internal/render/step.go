@@ -13,6 +13,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file formats the journal of a task. JSON and YAML show the entries as they are recorded. A
+// table shows two of them as the handler's author thinks of them: the sleep between a step's
+// attempts is a backoff (delayedStep), and a race that a step has won is done (withStepWinners).
+
 // Journal is a task's journal, or its first page.
 type Journal struct {
 	Entries []Step `json:"entries,omitempty"`
@@ -112,15 +116,19 @@ func (j *Journal) check() error {
 			return fmt.Errorf("journal.message_digests[%d] %q: want a decimal number", i, text)
 		}
 	}
-	for i, s := range j.Entries {
+
+	for i, entry := range j.Entries {
 		field := fmt.Sprintf("journal.entries[%d].", i)
-		switch err := atMostOne(field+"value", s.Value, s.ValueBase64); {
+		switch err := atMostOne(field+"value", entry.Value, entry.ValueBase64); {
 		case err != nil:
 			return err
-		case rowlockv1.JournalEntry_Kind_value[s.Kind] == 0:
-			return fmt.Errorf("%skind %q: want step, checkpoint, sleep, signal, child, race or message", field, s.Kind)
-		case rowlockv1.JournalEntry_State_value[s.State] == 0:
-			return fmt.Errorf("%sstate %q: want pending, done, failed, timed_out or cancelled", field, s.State)
+		case rowlockv1.JournalEntry_Kind_value[entry.Kind] == 0:
+			return fmt.Errorf(
+				"%skind %q: want step, checkpoint, sleep, signal, child, race or message",
+				field, entry.Kind)
+		case rowlockv1.JournalEntry_State_value[entry.State] == 0:
+			return fmt.Errorf("%sstate %q: want pending, done, failed, timed_out or cancelled",
+				field, entry.State)
 		}
 	}
 	return nil
@@ -128,15 +136,16 @@ func (j *Journal) check() error {
 
 // Steps returns a function that adds a row for each journal entry.
 func Steps(now time.Time) func(*Table, []Step) {
-	return func(t *Table, page []Step) {
-		t.Head("number", "kind", "name", "state", "age", "took", "detail")
+	return func(table *Table, page []Step) {
+		table.Head("number", "kind", "name", "state", "age", "took", "detail")
 		retrying := retryingSteps(page)
-		for _, s := range withStepWinners(page) {
+		for _, entry := range withStepWinners(page) {
 			took := "-"
-			if s.StartedAt != nil && s.FinishedAt != nil {
-				took = Span(s.FinishedAt.Sub(*s.StartedAt))
+			if entry.StartedAt != nil && entry.FinishedAt != nil {
+				took = Span(entry.FinishedAt.Sub(*entry.StartedAt))
 			}
-			t.Row(s.Number, s.kind(), s.Name, s.state(retrying), age(s.StartedAt, now), took, s.detail(now))
+			table.Row(entry.Number, entry.kind(), entry.Name, entry.state(retrying),
+				age(entry.StartedAt, now), took, entry.detail(now))
 		}
 	}
 }
@@ -145,7 +154,8 @@ func Steps(now time.Time) func(*Table, []Step) {
 // backoff. Older servers send no mark.
 func (s Step) delayedStep() (name string, ok bool) {
 	name, ok = strings.CutSuffix(s.Name, protocol.RetrySuffix)
-	return name, ok && s.Kind == rowlockv1.JournalEntry_sleep.String() && (s.Backoff == nil || *s.Backoff)
+	isSleep := s.Kind == rowlockv1.JournalEntry_sleep.String()
+	return name, ok && isSleep && (s.Backoff == nil || *s.Backoff)
 }
 
 // kind returns the entry's kind for a table, in which a backoff is not a sleep.
@@ -159,8 +169,9 @@ func (s Step) kind() string {
 // retryingSteps returns the names of the steps that wait for an attempt of their own.
 func retryingSteps(entries []Step) map[string]bool {
 	names := map[string]bool{}
-	for _, s := range entries {
-		if name, ok := s.delayedStep(); ok && s.State == rowlockv1.JournalEntry_pending.String() {
+	for _, entry := range entries {
+		name, ok := entry.delayedStep()
+		if ok && entry.State == rowlockv1.JournalEntry_pending.String() {
 			names[name] = true
 		}
 	}
@@ -173,15 +184,17 @@ func retryingSteps(entries []Step) map[string]bool {
 func withStepWinners(entries []Step) []Step {
 	step := rowlockv1.JournalEntry_step.String()
 	records := map[string]Step{}
-	for _, s := range entries {
-		if kind, _ := s.winner(); s.Kind == step && kind == step {
-			records[s.Name] = s
+	for _, entry := range entries {
+		if kind, _ := entry.winner(); entry.Kind == step && kind == step {
+			records[entry.Name] = entry
 		}
 	}
+
 	out := slices.Clone(entries)
 	for i := range out {
 		race := &out[i]
-		if record, ok := records[race.Name]; ok && race.Kind == rowlockv1.JournalEntry_race.String() {
+		record, ok := records[race.Name]
+		if ok && race.Kind == rowlockv1.JournalEntry_race.String() {
 			race.State = record.State
 			race.Value = record.Value
 			race.FinishedAt = record.FinishedAt
@@ -193,6 +206,8 @@ func withStepWinners(entries []Step) []Step {
 
 // state returns the entry's state and, for a failure, whether a retry can undo it.
 func (s Step) state(retrying map[string]bool) string {
+	failed := s.State == rowlockv1.JournalEntry_failed.String() ||
+		s.State == rowlockv1.JournalEntry_timed_out.String()
 	switch {
 	case s.Awaited:
 		return "awaited"
@@ -202,7 +217,7 @@ func (s Step) state(retrying map[string]bool) string {
 		return s.State + " (by an operator)"
 	case s.Kind == rowlockv1.JournalEntry_message.String():
 		return "unreceived"
-	case s.State != rowlockv1.JournalEntry_failed.String() && s.State != rowlockv1.JournalEntry_timed_out.String():
+	case !failed:
 		return s.State
 	case s.Kind == rowlockv1.JournalEntry_step.String() && retrying[s.Name]:
 		return s.State + " (retrying)"
@@ -227,6 +242,7 @@ func (s Step) detail(now time.Time) string {
 	if s.State == rowlockv1.JournalEntry_pending.String() && s.Deadline != nil {
 		text = "until " + Clock(s.Deadline, now)
 	}
+
 	switch {
 	case s.Kind == rowlockv1.JournalEntry_race.String():
 		text = s.race()
@@ -255,7 +271,7 @@ func (s Step) race() string {
 // winner returns the entry that the value names as the winner of a race, or empty strings.
 func (s Step) winner() (kind, name string) {
 	var winner struct{ Kind, Name string }
-	if json.Unmarshal(s.Value, &winner) != nil {
+	if err := json.Unmarshal(s.Value, &winner); err != nil {
 		return "", ""
 	}
 	return winner.Kind, winner.Name
@@ -268,6 +284,7 @@ func abridged[T any](items []T) string {
 	for _, item := range items[:min(len(items), shown)] {
 		parts = append(parts, fmt.Sprint(item))
 	}
+
 	if len(items) > shown {
 		return fmt.Sprintf("%s and %d more", strings.Join(parts, ", "), len(items)-shown)
 	}
@@ -283,14 +300,17 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	if j == nil {
 		return
 	}
+
 	entries := withStepWinners(j.Entries)
 	shown := entries[:min(len(entries), stepsShown)]
 	if !j.More {
 		shown = entries[len(entries)-len(shown):]
 	}
+
 	retrying := retryingSteps(j.Entries)
-	for _, s := range shown {
-		table.Pair(s.kind(), strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(retrying), s.detail(now)), ": "))
+	for _, entry := range shown {
+		text := fmt.Sprintf("%s, %s: %s", entry.Name, entry.state(retrying), entry.detail(now))
+		table.Pair(entry.kind(), strings.TrimSuffix(text, ": "))
 	}
 	table.Pair("omitted", WhyOmitted(shown...))
 	if int(j.Total) > len(shown) {

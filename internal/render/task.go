@@ -12,6 +12,11 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// This file has the output form of a task, and its tables: Task.Table shows the details of one
+// task, and Tasks, Matches and Stuck show lists. Table.Pair omits a pair whose value is empty, so
+// the functions that describe one field return "" if there is nothing to show. The journal is in
+// step.go.
+
 // Task is the output form of a task.
 type Task struct {
 	ID              string          `json:"id"`
@@ -112,8 +117,8 @@ type FailedTask struct {
 func (o Options) pairs(pair func(name, value string)) {
 	pair("sticky key", o.StickyKey)
 	pair("requires", labels(o.Require))
-	if h := o.OnFailure; h != nil {
-		pair("on failure", strings.TrimSuffix(h.Kind+" in queue "+h.Queue, " in queue "))
+	if handler := o.OnFailure; handler != nil {
+		pair("on failure", strings.TrimSuffix(handler.Kind+" in queue "+handler.Queue, " in queue "))
 	}
 	pair("give up after", seconds(o.GiveUpAfterSeconds))
 	if o.Cost != 0 {
@@ -155,7 +160,9 @@ func (e *TaskError) stepFailures() string {
 	if e == nil {
 		return ""
 	}
-	return strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", e.Step, Count(e.StepAttempt, "failed attempt"), filter.ErrorSummary(e.Message)), ": ")
+	text := fmt.Sprintf("%s, %s: %s",
+		e.Step, Count(e.StepAttempt, "failed attempt"), filter.ErrorSummary(e.Message))
+	return strings.TrimSuffix(text, ": ")
 }
 
 // RetryingStep describes a task by the last failed attempt of the step that it is retrying.
@@ -205,21 +212,30 @@ func (t *Task) complete(*rowlockv1.Task) {
 // Tasks returns a function that adds a row for each task. A page with crontab entries has a final
 // column for their commands.
 func Tasks(now time.Time) func(*Table, []Task) {
-	return func(t *Table, page []Task) {
-		t.Head("id", "queue", "kind", "state", "priority", "attempt", "age", "what")
-		commands := slices.ContainsFunc(page, func(task Task) bool { return crontabCommand(task.Kind, task.Payload) != "" })
+	return func(table *Table, page []Task) {
+		table.Head("id", "queue", "kind", "state", "priority", "attempt", "age", "what")
+		commands := slices.ContainsFunc(page, func(task Task) bool {
+			return crontabCommand(task.Kind, task.Payload) != ""
+		})
 		if commands {
-			t.Head("command")
+			table.Head("command")
 		}
+
 		for _, task := range page {
 			row := []any{
-				task.ID, task.Queue, orDash(task.Kind), task.State, task.Priority, fmt.Sprintf("%d/%d", task.Attempt, task.MaxAttempts),
-				age(task.EnqueuedAt, now), task.summary(now),
+				task.ID,
+				task.Queue,
+				orDash(task.Kind),
+				task.State,
+				task.Priority,
+				fmt.Sprintf("%d/%d", task.Attempt, task.MaxAttempts),
+				age(task.EnqueuedAt, now),
+				task.summary(now),
 			}
 			if commands {
 				row = append(row, crontabCommand(task.Kind, task.Payload))
 			}
-			t.Row(row...)
+			table.Row(row...)
 		}
 	}
 }
@@ -227,14 +243,15 @@ func Tasks(now time.Time) func(*Table, []Task) {
 // Matches returns a function that adds a row for each search result, including the start of its
 // payload.
 func Matches(now time.Time) func(*Table, []Task) {
-	return func(t *Table, page []Task) {
-		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
+	return func(table *Table, page []Task) {
+		table.Head("id", "queue", "kind", "state", "age", "payload", "what")
 		for _, task := range page {
 			payload := crontabCommand(task.Kind, task.Payload)
 			if payload == "" {
 				payload = Bytes(append(task.Payload, task.PayloadBase64...)).text(matchPayloadShown)
 			}
-			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(payload), task.summary(now))
+			table.Row(task.ID, task.Queue, orDash(task.Kind), task.State,
+				age(task.EnqueuedAt, now), orDash(payload), task.summary(now))
 		}
 	}
 }
@@ -252,15 +269,21 @@ func (t Task) summary(now time.Time) string {
 
 // cancelling reports whether the task is within the grace period of a cancellation.
 func (t Task) cancelling() bool {
-	return t.CancelAt != nil && t.FinishedAt == nil && t.State != rowlockv1.Task_dead_letter.String()
+	return t.CancelAt != nil && t.FinishedAt == nil &&
+		t.State != rowlockv1.Task_dead_letter.String()
 }
 
 // activity says what the task is doing or waiting for, or why it ended.
 func (t Task) activity(now time.Time) string {
+	running := t.State == rowlockv1.Task_running.String()
+	scheduled := t.State == rowlockv1.Task_scheduled.String()
+	blocked := t.State == rowlockv1.Task_blocked.String()
+
 	switch {
-	case t.State == rowlockv1.Task_running.String() && t.currentProgress() != nil:
-		return fmt.Sprintf("on %s for %s, %d%% %s", t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
-	case t.State == rowlockv1.Task_running.String():
+	case running && t.currentProgress() != nil:
+		return fmt.Sprintf("on %s for %s, %d%% %s",
+			t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
+	case running:
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
 	case t.FailingStep != nil:
 		return RetryingStep(t.FailingStep)
@@ -270,13 +293,13 @@ func (t Task) activity(now time.Time) string {
 		return t.Reason + ": " + abridged(t.WaitingFor)
 	case t.Reason == "waiting_for_signal" || t.Reason == "waiting_for_children":
 		return t.Reason
-	case t.State == rowlockv1.Task_scheduled.String() && t.givesUpFirst():
+	case scheduled && t.givesUpFirst():
 		return "gives up " + Clock(t.GiveUpAt, now)
-	case t.State == rowlockv1.Task_scheduled.String() && t.RunAt != nil:
+	case scheduled && t.RunAt != nil:
 		return "runs " + Clock(t.RunAt, now)
-	case t.State == rowlockv1.Task_blocked.String() && t.Failure != nil && t.Failure.WaitingForQueue != "":
+	case blocked && t.Failure != nil && t.Failure.WaitingForQueue != "":
 		return "waits for room in queue " + t.Failure.WaitingForQueue
-	case t.State == rowlockv1.Task_blocked.String():
+	case blocked:
 		return "waits for " + strings.Join(t.DependsOn, ", ")
 	case t.State == rowlockv1.Task_dead_letter.String() && t.lastError() != nil:
 		return t.Reason + ": " + filter.ErrorSummary(t.lastError().Message)
@@ -295,7 +318,8 @@ func (t Task) givesUpFirst() bool {
 	return t.GiveUpAt != nil && t.RunAt != nil && !t.GiveUpAt.After(*t.RunAt)
 }
 
-// lastError is like client.TaskInfo.LastError.
+// lastError returns the task's last error, or nil. For an expired task, that is the last error of a
+// step if it is newer. It is like client.TaskInfo.LastError.
 func (t Task) lastError() (last *TaskError) {
 	if n := len(t.Errors); n > 0 {
 		last = &t.Errors[n-1]
@@ -318,6 +342,7 @@ func (t Task) failureCounts() string {
 			lost++
 		}
 	}
+
 	var counts []string
 	if n := max(int(t.RetryCount), len(t.Errors)-lost); n > 0 {
 		counts = append(counts, Count(n, "failed attempt"))
@@ -334,12 +359,24 @@ const payloadShown = 200
 
 // Table adds the task's details to table.
 func (t Task) Table(table *Table, now time.Time) {
+	t.statusPairs(table, now)
+	t.attemptPairs(table, now)
+	t.optionPairs(table)
+	t.relationPairs(table, now)
+	t.dataPairs(table)
+	t.Journal.pairs(table, t.ID, now)
+	t.errorPairs(table, now)
+}
+
+// statusPairs adds what the task is, and what it is doing or waiting for.
+func (t Task) statusPairs(table *Table, now time.Time) {
 	table.Pair("id", t.ID)
 	table.Pair("queue", t.Queue)
 	table.Pair("died in queue", t.OriginQueue)
 	table.Pair("kind", t.Kind)
 	table.Pair("state", t.State)
 	table.Pair("reason", t.Reason)
+
 	table.Pair("running step", t.RunningStep.text())
 	table.Pair("failing step", t.FailingStep.stepFailures())
 	table.Pair("step runs again", Clock(t.StepRetryAt, now))
@@ -352,12 +389,17 @@ func (t Task) Table(table *Table, now time.Time) {
 		table.Pair("grace ends", Clock(t.CancelAt, now))
 	}
 	table.Pair("fingerprint", t.Fingerprint)
+}
+
+// attemptPairs adds the task's priority, its attempts and its times.
+func (t Task) attemptPairs(table *Table, now time.Time) {
 	table.Pair("priority", fmt.Sprint(t.Priority))
 	table.Pair("attempt", fmt.Sprintf("%d of %d", t.Attempt, t.MaxAttempts))
 	if t.WorkerDeaths > 0 {
 		table.Pair("worker deaths", fmt.Sprintf("%d of %d", t.WorkerDeaths, t.MaxWorkerDeaths))
 	}
 	table.Pair("worker", t.WorkerID)
+
 	table.Pair("enqueued", Clock(t.EnqueuedAt, now))
 	table.Pair("runs", Clock(t.RunAt, now))
 	table.Pair("started", Clock(t.StartedAt, now))
@@ -366,9 +408,15 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("expires", Clock(t.ExpiresAt, now))
 	table.Pair("give up at", Clock(t.GiveUpAt, now))
 	table.Pair("timeout", seconds(t.TimeoutSeconds))
-	if t.currentProgress() != nil {
-		table.Pair("progress", fmt.Sprintf("%d%% %s (%s ago)", t.Progress.Percent, t.Progress.Message, age(t.Progress.At, now)))
+
+	if progress := t.currentProgress(); progress != nil {
+		text := fmt.Sprintf("%d%% %s (%s ago)", progress.Percent, progress.Message, age(progress.At, now))
+		table.Pair("progress", text)
 	}
+}
+
+// optionPairs adds the task's backoff, keys, labels and other options.
+func (t Task) optionPairs(table *Table) {
 	table.Pair("backoff", t.Backoff.text())
 	table.Pair("unique key", t.UniqueKey)
 	table.Pair("unique window", seconds(t.UniqueWindowSeconds))
@@ -381,6 +429,10 @@ func (t Task) Table(table *Table, now time.Time) {
 	t.pairs(table.Pair)
 	table.Pair("labels", labels(t.Labels))
 	table.Pair("trace context", t.TraceContext)
+}
+
+// relationPairs adds the workflow, schedule, batch and tasks to which the task is related.
+func (t Task) relationPairs(table *Table, now time.Time) {
 	table.Pair("workflow", t.workflow())
 	table.Pair("depends on", t.dependsOn())
 	table.Pair("on parent failure", t.OnParentFailure)
@@ -392,30 +444,46 @@ func (t Task) Table(table *Table, now time.Time) {
 	if t.CallbackOf != "" {
 		table.Pair("callback", fmt.Sprintf("%s of batch %s", t.Callback, t.CallbackOf))
 	}
-	if f := t.Failure; f != nil {
-		table.Pair("failure of", fmt.Sprintf("%s (kind %q, queue %s)", f.TaskID, f.Kind, f.Queue))
-		table.Pair("failure", strings.TrimSuffix(f.Reason+": "+filter.ErrorSummary(f.Error), ": "))
-		table.Pair("waits for room in", f.WaitingForQueue)
-	}
-	if t.Redacted {
-		table.Pair("payload", Count(t.PayloadBytes, "byte")+": [redacted]")
-	} else if t.PayloadBytes > 0 {
-		table.Pair("payload", fmt.Sprintf("%s: %s", Count(t.PayloadBytes, "byte"), Bytes(append(t.Payload, t.PayloadBase64...)).text(payloadShown)))
-	}
-	table.Pair("result", Bytes(append(t.Result, t.ResultBase64...)).text(payloadShown))
-	t.Journal.pairs(table, t.ID, now)
-	for _, i := range t.Interruptions {
-		table.Pair("interrupted", fmt.Sprintf("attempt %d, %s, on %s", i.Attempt, Clock(i.EndedAt, now), orDash(i.WorkerID)))
-	}
-	for _, e := range slices.Concat(t.StepErrors, t.Errors) {
-		table.Pair("error", fmt.Sprintf("%s, %s, %s on %s: %s", e.attempt(), Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message))
+
+	if failure := t.Failure; failure != nil {
+		failed := fmt.Sprintf("%s (kind %q, queue %s)", failure.TaskID, failure.Kind, failure.Queue)
+		cause := failure.Reason + ": " + filter.ErrorSummary(failure.Error)
+		table.Pair("failure of", failed)
+		table.Pair("failure", strings.TrimSuffix(cause, ": "))
+		table.Pair("waits for room in", failure.WaitingForQueue)
 	}
 }
 
-func labels(m map[string]string) string {
+// dataPairs adds the start of the task's payload and of its result.
+func (t Task) dataPairs(table *Table) {
+	if t.Redacted {
+		table.Pair("payload", Count(t.PayloadBytes, "byte")+": [redacted]")
+	} else if t.PayloadBytes > 0 {
+		payload := Bytes(append(t.Payload, t.PayloadBase64...)).text(payloadShown)
+		table.Pair("payload", fmt.Sprintf("%s: %s", Count(t.PayloadBytes, "byte"), payload))
+	}
+	table.Pair("result", Bytes(append(t.Result, t.ResultBase64...)).text(payloadShown))
+}
+
+// errorPairs adds the task's interruptions, and the errors of its steps and attempts.
+func (t Task) errorPairs(table *Table, now time.Time) {
+	for _, lease := range t.Interruptions {
+		text := fmt.Sprintf("attempt %d, %s, on %s",
+			lease.Attempt, Clock(lease.EndedAt, now), orDash(lease.WorkerID))
+		table.Pair("interrupted", text)
+	}
+	for _, e := range slices.Concat(t.StepErrors, t.Errors) {
+		text := fmt.Sprintf("%s, %s, %s on %s: %s",
+			e.attempt(), Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message)
+		table.Pair("error", text)
+	}
+}
+
+// labels formats labels as key=value, sorted by key.
+func labels(values map[string]string) string {
 	var parts []string
-	for _, key := range slices.Sorted(maps.Keys(m)) {
-		parts = append(parts, key+"="+m[key])
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		parts = append(parts, key+"="+values[key])
 	}
 	return strings.Join(parts, ",")
 }
@@ -439,25 +507,27 @@ func (t *Task) currentProgress() *Progress {
 // progress formats the current progress as a suffix that starts with a comma. It returns "" if none
 // was reported.
 func (t *Task) progress() string {
-	switch p := t.currentProgress(); {
-	case p == nil || p.At == nil:
+	switch report := t.currentProgress(); {
+	case report == nil || report.At == nil:
 		return ""
-	case p.Message == "":
-		return fmt.Sprintf(", %d%%", p.Percent)
+	case report.Message == "":
+		return fmt.Sprintf(", %d%%", report.Percent)
 	default:
-		return fmt.Sprintf(", %d%% %s", p.Percent, p.Message)
+		return fmt.Sprintf(", %d%% %s", report.Percent, report.Message)
 	}
 }
 
 // Stuck returns a function that adds a row for each running task, with its last heartbeat and
 // progress.
 func Stuck(now time.Time) func(*Table, []Task) {
-	return func(t *Table, page []Task) {
-		t.Head("id", "queue", "kind", "worker", "attempt", "runs for", "last sign", "progress")
+	return func(table *Table, page []Task) {
+		table.Head("id", "queue", "kind", "worker", "attempt", "runs for", "last sign", "progress")
 		for i := range page {
-			x := &page[i]
-			t.Row(x.ID, x.Queue, orDash(x.Kind), orDash(x.WorkerID), fmt.Sprintf("%d/%d", x.Attempt, x.MaxAttempts),
-				age(x.StartedAt, now), age(x.HeartbeatAt, now), orDash(strings.TrimPrefix(x.progress(), ", ")))
+			task := &page[i]
+			attempt := fmt.Sprintf("%d/%d", task.Attempt, task.MaxAttempts)
+			progress := strings.TrimPrefix(task.progress(), ", ")
+			table.Row(task.ID, task.Queue, orDash(task.Kind), orDash(task.WorkerID), attempt,
+				age(task.StartedAt, now), age(task.HeartbeatAt, now), orDash(progress))
 		}
 	}
 }
@@ -473,11 +543,12 @@ func (t Task) dependsOn() string {
 	if len(t.Dependencies) == 0 {
 		return strings.Join(t.DependsOn, ", ")
 	}
+
 	var parts []string
-	for _, d := range t.Dependencies {
-		text := d.TaskID
-		if d.When != rowlockv1.Dependency_success.String() {
-			text += " (" + d.When + ")"
+	for _, parent := range t.Dependencies {
+		text := parent.TaskID
+		if parent.When != rowlockv1.Dependency_success.String() {
+			text += " (" + parent.When + ")"
 		}
 		parts = append(parts, text)
 	}
