@@ -15,6 +15,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file exports the metrics of queues. A scrape takes one queueSample for each queue, adds its
+// health (package diagnosis), and lets queueLabels merge the samples that get no label of their
+// own. queueDescs then turns each sample into metrics.
+
 const (
 	// otherQueues is the label shared by the queues without their own label. It is not a valid queue
 	// name.
@@ -36,11 +40,15 @@ type queueCollector struct {
 	labels queueLabels
 }
 
-func newQueueCollector(n node.Lessor, limit int, now func() time.Time) *queueCollector {
+func newQueueCollector(member node.Lessor, limit int, now func() time.Time) *queueCollector {
 	return &queueCollector{
-		node: n, now: now, queues: newQueueDescs(), labels: queueLabels{limit: limit},
-		sessions: prometheus.NewDesc("rowlock_worker_sessions", "Open worker sessions. Leader only.", nil, nil),
-		leases:   prometheus.NewDesc("rowlock_leases", "Live leases. Leader only.", nil, nil),
+		node:   member,
+		now:    now,
+		queues: newQueueDescs(),
+		labels: queueLabels{limit: limit},
+		sessions: prometheus.NewDesc("rowlock_worker_sessions",
+			"Open worker sessions. Leader only.", nil, nil),
+		leases: prometheus.NewDesc("rowlock_leases", "Live leases. Leader only.", nil, nil),
 	}
 }
 
@@ -55,6 +63,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.node.Status().Serving {
 		return
 	}
+
 	const step = 500
 	var meters []task.QueueMeter
 	var sessions []task.Session
@@ -62,21 +71,30 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	for from, more := uint32(0), true; more; more = from != 0 {
 		c.node.Machine(func(m *task.Machine) { meters, from = m.MeterQueues(meters, from, step) })
 	}
-	running, workers := uint64(0), countWorkers(sessions)
-	all := make([]queueSample, len(meters))
+
+	running := uint64(0)
+	workers := countWorkers(sessions)
+	samples := make([]queueSample, len(meters))
 	for i := range meters {
 		running += meters[i].Live[task.Running]
-		all[i] = queueSample{QueueMeter: &meters[i], workers: workers.of(meters[i].Name), hasWorkers: true}
+		samples[i] = queueSample{
+			QueueMeter: &meters[i],
+			workers:    workers.of(meters[i].Name),
+			hasWorkers: true,
+		}
 	}
+
 	now := c.now()
-	for batch := range slices.Chunk(all, diagnosis.ExaminedAtOnce) {
+	for batch := range slices.Chunk(samples, diagnosis.ExaminedAtOnce) {
 		c.examine(batch, now)
 	}
+
 	c.mu.Lock()
-	all = c.labels.apply(all)
+	samples = c.labels.apply(samples)
 	c.mu.Unlock()
-	for i := range all {
-		c.queues.collect(ch, &all[i], now)
+
+	for i := range samples {
+		c.queues.collect(ch, &samples[i], now)
 	}
 	ch <- prometheus.MustNewConstMetric(c.sessions, prometheus.GaugeValue, float64(len(sessions)))
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
@@ -85,21 +103,22 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 // examine adds the verdicts, symptoms and due times to the samples. A queue that cannot be read
 // gets no verdict.
 func (c *queueCollector) examine(samples []queueSample, now time.Time) {
-	_ = c.node.Read(context.Background(), true, func(v *raftfsm.View) error {
-		exam := diagnosis.NewExaminer(v, c.node.Sessions(), now, func(string) bool { return false })
+	_ = c.node.Read(context.Background(), true /* stale */, func(view *raftfsm.View) error {
+		exam := diagnosis.NewExaminer(view, c.node.Sessions(), now, func(string) bool { return false })
 		for i := range samples {
-			s := &samples[i]
-			q, ok := v.Queue(s.Name)
+			sample := &samples[i]
+			queue, ok := view.Queue(sample.Name)
 			if !ok {
 				continue
 			}
-			h := exam.JudgeQueue(&q)
-			s.verdicts = map[queueVerdict]int{{h.GetVerdict(), h.GetCode()}: 1}
-			s.symptoms = exam.Symptoms(&q)
-			s.breakerTasks = v.BreakerBacklog(s.Name).Tasks
-			s.stuck = h.GetVerdict() == "stuck"
-			if h.GetVerdict() != "paused" {
-				s.dueSince = v.DueSince(s.Name)
+
+			health := exam.JudgeQueue(&queue)
+			sample.verdicts = map[queueVerdict]int{{health.GetVerdict(), health.GetCode()}: 1}
+			sample.symptoms = exam.Symptoms(&queue)
+			sample.breakerTasks = view.BreakerBacklog(sample.Name).Tasks
+			sample.stuck = health.GetVerdict() == "stuck"
+			if health.GetVerdict() != "paused" {
+				sample.dueSince = view.DueSince(sample.Name)
 			}
 		}
 		return nil
@@ -131,76 +150,97 @@ type queueSample struct {
 // do not move when a queue gains or loses its label.
 type queueLabels struct {
 	limit int
-	named map[uint32]bool             // queues with their own label; nil until the limit is first exceeded
-	last  map[uint32]task.QueueTotals // every queue's totals at the previous scrape
+
+	// named has the queues with their own label. It is nil until the limit is first exceeded.
+	named map[uint32]bool
+
+	// last has every queue's totals at the previous scrape.
+	last map[uint32]task.QueueTotals
+
+	// other has the totals that are exported under otherQueues.
 	other task.QueueTotals
 }
 
+// apply returns the samples to export: those with their own label, and one for the rest if the
+// limit has ever been exceeded. It reorders all.
 func (l *queueLabels) apply(all []queueSample) []queueSample {
 	if len(all) <= l.limit && l.named == nil {
 		return all
 	}
-	busy := func(q *queueSample) uint64 {
-		n := q.Recent + 1
-		for _, live := range q.Live {
-			n += live
+
+	// A queue's rank is its activity. The top two bits put stuck queues first, and then those with a
+	// warning.
+	rankOf := func(sample *queueSample) uint64 {
+		rank := sample.Recent + 1
+		for _, live := range sample.Live {
+			rank += live
 		}
-		if l.named[q.Number] {
-			n *= 2
+		if l.named[sample.Number] {
+			rank *= 2
 		}
-		if q.stuck { // its alert must name it
-			n |= 1 << 63
-		} else if q.symptoms.Warns() {
-			n |= 1 << 62
+		if sample.stuck { // its alert must name it
+			rank |= 1 << 63
+		} else if sample.symptoms.Warns() {
+			rank |= 1 << 62
 		}
-		return n
+		return rank
 	}
-	slices.SortStableFunc(all, func(a, b queueSample) int { return cmp.Compare(busy(&b), busy(&a)) })
+	slices.SortStableFunc(all, func(a, b queueSample) int {
+		return cmp.Compare(rankOf(&b), rankOf(&a))
+	})
+
 	own := min(l.limit, len(all))
 	rest := &task.QueueMeter{Name: otherQueues}
 	others := queueSample{QueueMeter: rest, verdicts: map[queueVerdict]int{}}
-	named, last := make(map[uint32]bool, own), make(map[uint32]task.QueueTotals, len(all))
+	named := make(map[uint32]bool, own)
+	last := make(map[uint32]task.QueueTotals, len(all))
 	for i := range all {
-		q := &all[i]
-		last[q.Number] = q.QueueTotals
+		sample := &all[i]
+		last[sample.Number] = sample.QueueTotals
 		if i < own {
-			named[q.Number] = true
+			named[sample.Number] = true
 			continue
 		}
-		before := l.last[q.Number]
-		l.other.Add(&q.QueueTotals, &before)
-		others.merge(q)
+		before := l.last[sample.Number]
+		l.other.Add(&sample.QueueTotals, &before)
+		others.merge(sample)
 	}
-	l.named, l.last = named, last
+
+	l.named = named
+	l.last = last
 	rest.QueueTotals = l.other
 	return append(all[:own:own], others)
 }
 
 // merge adds a queue's gauges to o. The result has the oldest pending task of all merged queues,
 // and the smallest worker count of those with pending tasks.
-func (o *queueSample) merge(q *queueSample) {
-	for state, n := range q.Live {
+func (o *queueSample) merge(other *queueSample) {
+	for state, n := range other.Live {
 		o.Live[state] += n
 	}
-	o.Bytes += q.Bytes
-	o.Held += q.Held
-	o.OpenBreakers += q.OpenBreakers
-	o.breakerTasks += q.breakerTasks
-	for verdict, n := range q.verdicts {
+	o.Bytes += other.Bytes
+	o.Held += other.Held
+	o.OpenBreakers += other.OpenBreakers
+	o.breakerTasks += other.breakerTasks
+	for verdict, n := range other.verdicts {
 		o.verdicts[verdict] += n
 	}
-	o.dueSince = earliest(o.dueSince, q.dueSince)
-	o.symptoms.Failing.Since = earliest(o.symptoms.Failing.Since, q.symptoms.Failing.Since)
-	o.symptoms.FailingTasks += q.symptoms.FailingTasks
-	o.symptoms.Hung.Since = earliest(o.symptoms.Hung.Since, q.symptoms.Hung.Since)
-	o.symptoms.Breaker.Since = earliest(o.symptoms.Breaker.Since, q.symptoms.Breaker.Since)
-	o.symptoms.KnowsFailures = o.symptoms.KnowsFailures || q.symptoms.KnowsFailures
-	if q.Live[task.Pending] == q.Held {
+	o.dueSince = earliest(o.dueSince, other.dueSince)
+
+	o.symptoms.Failing.Since = earliest(o.symptoms.Failing.Since, other.symptoms.Failing.Since)
+	o.symptoms.FailingTasks += other.symptoms.FailingTasks
+	o.symptoms.Hung.Since = earliest(o.symptoms.Hung.Since, other.symptoms.Hung.Since)
+	o.symptoms.Breaker.Since = earliest(o.symptoms.Breaker.Since, other.symptoms.Breaker.Since)
+	o.symptoms.KnowsFailures = o.symptoms.KnowsFailures || other.symptoms.KnowsFailures
+
+	// A queue with only held tasks, or none, needs no worker and has no task that waits for one.
+	if other.Live[task.Pending] == other.Held {
 		return
 	}
-	o.OldestAt = earliest(o.OldestAt, q.OldestAt)
-	if !o.hasWorkers || q.workers < o.workers {
-		o.workers, o.hasWorkers = q.workers, true
+	o.OldestAt = earliest(o.OldestAt, other.OldestAt)
+	if !o.hasWorkers || other.workers < o.workers {
+		o.workers = other.workers
+		o.hasWorkers = true
 	}
 }
 
@@ -209,7 +249,9 @@ func earliest(a, b task.Time) task.Time { return min(cmp.Or(a, b), cmp.Or(b, a))
 
 // queueDescs describes the metrics with a queue label.
 type queueDescs struct {
-	size, tasks, bytes, oldest, due, failing, failingTasks, hung, verdict, workers *prometheus.Desc
+	size, tasks, bytes, oldest, due *prometheus.Desc
+	failing, failingTasks, hung     *prometheus.Desc
+	verdict, workers                *prometheus.Desc
 
 	openBreakers, breakerAge, breakerTasks *prometheus.Desc
 
@@ -223,39 +265,62 @@ func newQueueDescs() queueDescs {
 		return prometheus.NewDesc(name, help, append([]string{"queue"}, labels...), nil)
 	}
 	return queueDescs{
-		size:  desc("task_queue_size", "Pending tasks that are not held. Leader only."),
-		tasks: desc("rowlock_queue_tasks", "Live tasks by state. Held tasks count as `held` instead of `pending`. Leader only.", "state"),
-		bytes: desc("rowlock_queue_live_bytes", "Payload bytes of live tasks, excluding dead letters. "+
-			"They count toward `max_bytes`. Leader only."),
-		oldest: desc("rowlock_queue_oldest_pending_seconds", "Time since the oldest pending task was enqueued, "+
-			"or 0 if none is pending. Leader only."),
-		due: desc("rowlock_queue_due_seconds", "Longest time for which a pending task has been due, which excludes its delay or backoff. "+
-			"Held tasks and paused queues count as 0. Leader only."),
-		failing: desc("rowlock_queue_failing_seconds", "Time since the first of three or more failed attempts without a success, or 0. "+
-			"Absent below feature level 10. Leader only."),
-		failingTasks: desc("rowlock_queue_failing_tasks", "Tasks whose failures `rowlock_queue_failing_seconds` covers. Leader only."),
-		hung: desc("rowlock_queue_hung_seconds", "Time since a running task last started, reported progress or recorded a step. It is 0 "+
-			"if that is under a minute, if no task is due, or if a running task has a timeout. Leader only."),
-		openBreakers: desc("rowlock_queue_open_breakers", "Open circuit breakers of kinds or fair keys. Leader only."),
-		breakerAge: desc("rowlock_queue_breaker_open_seconds", "Longest time for which the circuit breaker of a kind "+
-			"has been open, or 0. Those of fair keys, and paused or held queues, count as 0. Leader only."),
-		breakerTasks: desc("rowlock_queue_breaker_tasks", "Pending tasks that wait for an open circuit breaker. "+
-			"Held tasks and paused queues count as 0. Leader only."),
-		verdict: desc("rowlock_queue_verdict", "1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
+		size: desc("task_queue_size",
+			"Pending tasks that are not held. Leader only."),
+		tasks: desc("rowlock_queue_tasks",
+			"Live tasks by state. Held tasks count as `held` instead of `pending`. Leader only.",
+			"state"),
+		bytes: desc("rowlock_queue_live_bytes",
+			"Payload bytes of live tasks, excluding dead letters. They count toward `max_bytes`. Leader only."),
+		oldest: desc("rowlock_queue_oldest_pending_seconds",
+			"Time since the oldest pending task was enqueued, or 0 if none is pending. Leader only."),
+		due: desc("rowlock_queue_due_seconds",
+			"Longest time for which a pending task has been due, which excludes its delay or backoff. "+
+				"Held tasks and paused queues count as 0. Leader only."),
+
+		failing: desc("rowlock_queue_failing_seconds",
+			"Time since the first of three or more failed attempts without a success, or 0. "+
+				"Absent below feature level 10. Leader only."),
+		failingTasks: desc("rowlock_queue_failing_tasks",
+			"Tasks whose failures `rowlock_queue_failing_seconds` covers. Leader only."),
+		hung: desc("rowlock_queue_hung_seconds",
+			"Time since a running task last started, reported progress or recorded a step. "+
+				"It is 0 if that is under a minute, if no task is due, or if a running task has a timeout. "+
+				"Leader only."),
+
+		openBreakers: desc("rowlock_queue_open_breakers",
+			"Open circuit breakers of kinds or fair keys. Leader only."),
+		breakerAge: desc("rowlock_queue_breaker_open_seconds",
+			"Longest time for which the circuit breaker of a kind has been open, or 0. "+
+				"Those of fair keys, and paused or held queues, count as 0. Leader only."),
+		breakerTasks: desc("rowlock_queue_breaker_tasks",
+			"Pending tasks that wait for an open circuit breaker. "+
+				"Held tasks and paused queues count as 0. Leader only."),
+
+		verdict: desc("rowlock_queue_verdict",
+			"1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
 			"verdict", "code"),
-		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),
-		enqueued:  desc("rowlock_queue_enqueued_total", "Tasks enqueued since the queue was created. Leader only."),
-		completed: desc("rowlock_queue_completed_total", "Tasks completed since the queue was created. Leader only."),
+		workers: desc("rowlock_queue_workers",
+			"Workers that serve the queue, by name or pattern. Leader only."),
+
+		enqueued: desc("rowlock_queue_enqueued_total",
+			"Tasks enqueued since the queue was created. Leader only."),
+		completed: desc("rowlock_queue_completed_total",
+			"Tasks completed since the queue was created. Leader only."),
 		failed: desc("rowlock_queue_failed_attempts_total",
 			"Failed attempts since the queue was created, including those after which a step was retried. Leader only."),
-		waited: desc("rowlock_queue_wait_seconds", "Time from a task becoming ready until it is leased. Leader only."),
-		ran:    desc("rowlock_queue_attempt_seconds", "Duration of attempts, with any outcome. Leader only."),
+		waited: desc("rowlock_queue_wait_seconds",
+			"Time from a task becoming ready until it is leased. Leader only."),
+		ran: desc("rowlock_queue_attempt_seconds",
+			"Duration of attempts, with any outcome. Leader only."),
 	}
 }
 
 func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
-		d.size, d.tasks, d.bytes, d.oldest, d.due, d.failing, d.failingTasks, d.hung, d.verdict, d.workers,
+		d.size, d.tasks, d.bytes, d.oldest, d.due,
+		d.failing, d.failingTasks, d.hung,
+		d.verdict, d.workers,
 		d.openBreakers, d.breakerAge, d.breakerTasks,
 		d.enqueued, d.completed, d.failed, d.waited, d.ran,
 	} {
@@ -264,60 +329,78 @@ func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
 }
 
 // gaugeStates are the states that have a gauge.
-var gaugeStates = []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running, task.DeadLetter}
+var gaugeStates = []task.State{
+	task.Scheduled,
+	task.Blocked,
+	task.Pending,
+	task.Running,
+	task.DeadLetter,
+}
 
-func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now time.Time) {
+// collect exports the metrics of one sample.
+func (d *queueDescs) collect(ch chan<- prometheus.Metric, sample *queueSample, now time.Time) {
 	show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{q.Name}, labels...)...)
+		labels = append([]string{sample.Name}, labels...)
+		ch <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
-	age := func(since task.Time) float64 { return seconds(max(now.UnixMicro()-cmp.Or(since, now.UnixMicro()), 0)) }
-	live := q.Live
-	if q.Held > 0 { // autoscalers take the pending tasks as demand
-		live[task.Pending] -= q.Held
-		show(d.tasks, prometheus.GaugeValue, float64(q.Held), "held")
+	age := func(since task.Time) float64 { // 0 if since is 0
+		return seconds(max(now.UnixMicro()-cmp.Or(since, now.UnixMicro()), 0))
+	}
+
+	// Held tasks do not count as pending, because autoscalers take the pending tasks as demand.
+	live := sample.Live
+	if sample.Held > 0 {
+		live[task.Pending] -= sample.Held
+		show(d.tasks, prometheus.GaugeValue, float64(sample.Held), "held")
 	}
 	show(d.size, prometheus.GaugeValue, float64(live[task.Pending]))
-	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
-	show(d.oldest, prometheus.GaugeValue, age(q.OldestAt))
-	show(d.due, prometheus.GaugeValue, age(q.dueSince))
-	show(d.hung, prometheus.GaugeValue, age(q.symptoms.Hung.Since))
-	show(d.openBreakers, prometheus.GaugeValue, float64(q.OpenBreakers))
-	show(d.breakerAge, prometheus.GaugeValue, age(q.symptoms.Breaker.Since))
-	show(d.breakerTasks, prometheus.GaugeValue, float64(q.breakerTasks))
-	if q.symptoms.KnowsFailures {
-		show(d.failing, prometheus.GaugeValue, age(q.symptoms.Failing.Since))
-		show(d.failingTasks, prometheus.GaugeValue, float64(q.symptoms.FailingTasks))
+	show(d.bytes, prometheus.GaugeValue, float64(sample.Bytes))
+	show(d.oldest, prometheus.GaugeValue, age(sample.OldestAt))
+	show(d.due, prometheus.GaugeValue, age(sample.dueSince))
+
+	show(d.hung, prometheus.GaugeValue, age(sample.symptoms.Hung.Since))
+	show(d.openBreakers, prometheus.GaugeValue, float64(sample.OpenBreakers))
+	show(d.breakerAge, prometheus.GaugeValue, age(sample.symptoms.Breaker.Since))
+	show(d.breakerTasks, prometheus.GaugeValue, float64(sample.breakerTasks))
+	if sample.symptoms.KnowsFailures {
+		show(d.failing, prometheus.GaugeValue, age(sample.symptoms.Failing.Since))
+		show(d.failingTasks, prometheus.GaugeValue, float64(sample.symptoms.FailingTasks))
 	}
-	for v, n := range q.verdicts {
-		show(d.verdict, prometheus.GaugeValue, float64(n), v.verdict, v.code)
+
+	for key, n := range sample.verdicts {
+		show(d.verdict, prometheus.GaugeValue, float64(n), key.verdict, key.code)
 	}
-	if q.hasWorkers {
-		show(d.workers, prometheus.GaugeValue, float64(q.workers))
+	if sample.hasWorkers {
+		show(d.workers, prometheus.GaugeValue, float64(sample.workers))
 	}
-	for _, st := range gaugeStates {
-		show(d.tasks, prometheus.GaugeValue, float64(live[st]), st.String())
+	for _, state := range gaugeStates {
+		show(d.tasks, prometheus.GaugeValue, float64(live[state]), state.String())
 	}
-	show(d.enqueued, prometheus.CounterValue, float64(q.Enqueued))
-	show(d.completed, prometheus.CounterValue, float64(q.Completed))
-	show(d.failed, prometheus.CounterValue, float64(q.Failures))
-	histogram(ch, d.waited, &q.Waited, q.Name)
-	histogram(ch, d.ran, &q.Ran, q.Name)
+
+	show(d.enqueued, prometheus.CounterValue, float64(sample.Enqueued))
+	show(d.completed, prometheus.CounterValue, float64(sample.Completed))
+	show(d.failed, prometheus.CounterValue, float64(sample.Failures))
+	histogram(ch, d.waited, &sample.Waited, sample.Name)
+	histogram(ch, d.ran, &sample.Ran, sample.Name)
 }
 
-// histogram exports t, unless it is empty.
-func histogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, t *task.Timing, queue string) {
-	if t.Count() > 0 {
-		ch <- newHistogram(desc, t, queue)
+// histogram exports a queue's timing, unless it is empty.
+func histogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, timing *task.Timing, queue string) {
+	if timing.Count() > 0 {
+		ch <- newHistogram(desc, timing, queue)
 	}
 }
 
-func newHistogram(desc *prometheus.Desc, t *task.Timing, labels ...string) prometheus.Metric {
-	buckets, total := map[float64]uint64{}, uint64(0)
+// newHistogram converts a timing to a Prometheus histogram, whose buckets are cumulative.
+func newHistogram(desc *prometheus.Desc, timing *task.Timing, labels ...string) prometheus.Metric {
+	buckets := map[float64]uint64{}
+	total := uint64(0)
 	for i, limit := range task.TimingBounds() {
-		total += t.Buckets[i]
+		total += timing.Buckets[i]
 		buckets[seconds(limit)] = total
 	}
-	return prometheus.MustNewConstHistogram(desc, t.Count(), seconds(t.Sum), buckets, labels...)
+	return prometheus.MustNewConstHistogram(desc, timing.Count(), seconds(timing.Sum),
+		buckets, labels...)
 }
 
 func seconds(d task.Duration) float64 { return float64(d) / 1e6 }

@@ -25,11 +25,14 @@ const maxScheduleGroups = 1000
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
+
 	// previous has the schedules that were alerting at the previous scrape, and whether each had a
 	// label. A stored map is never changed.
 	previous atomic.Pointer[map[task.ID]bool]
 
-	totals, unhealthy, alerting, grouped, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
+	totals, grouped                      *prometheus.Desc
+	unhealthy, alerting, verdict         *prometheus.Desc
+	lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
 func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector {
@@ -37,29 +40,52 @@ func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector 
 		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
 	}
 	return &scheduleCollector{
-		watch: watch, limit: limit,
-		totals: desc("rowlock_schedules_by_verdict", "All schedules by the verdict of their health.", "verdict"),
-		unhealthy: desc("rowlock_schedule_unhealthy", "1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
-			"unhealthy ones first; `_other` counts the remaining unhealthy ones.", "schedule"),
-		alerting: desc("rowlock_schedule_alerting", "Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a problem has "+
-			"ended, so that no failure falls between two scrapes. An acknowledgement counts as an end.", "schedule"),
-		grouped: desc("rowlock_schedules_alerting", "The schedules that `rowlock_schedule_alerting` counts as `_other`, by their first queue. "+
-			"Beyond 1,000 queues, the rest are counted as `_other`.", "queue"),
-		verdict: desc("rowlock_schedule_verdict", "1 for the schedule's current verdict.", "schedule", "verdict"),
-		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds", "Unix time of the tick of the newest run, or 0.", "schedule"),
+		watch: watch,
+		limit: limit,
+
+		totals: desc("rowlock_schedules_by_verdict",
+			"All schedules by the verdict of their health.",
+			"verdict"),
+		unhealthy: desc("rowlock_schedule_unhealthy",
+			"1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
+				"unhealthy ones first; `_other` counts the remaining unhealthy ones.",
+			"schedule"),
+		alerting: desc("rowlock_schedule_alerting",
+			"Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a problem has ended, "+
+				"so that no failure falls between two scrapes. An acknowledgement counts as an end.",
+			"schedule"),
+		grouped: desc("rowlock_schedules_alerting",
+			"The schedules that `rowlock_schedule_alerting` counts as `_other`, by their first queue. "+
+				"Beyond 1,000 queues, the rest are counted as `_other`.",
+			"queue"),
+		verdict: desc("rowlock_schedule_verdict",
+			"1 for the schedule's current verdict.",
+			"schedule", "verdict"),
+		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds",
+			"Unix time of the tick of the newest run, or 0.",
+			"schedule"),
 		lastSuccess: desc("rowlock_schedule_last_success_timestamp_seconds",
-			"Unix time at which the last successful run ended, or 0 if none is known.", "schedule"),
-		duration: desc("rowlock_schedule_last_duration_seconds", "Duration of the newest run, or its age if it is unfinished.", "schedule"),
-		slow:     desc("rowlock_schedule_slow", "1 if an unfinished run or the last run takes far longer than usual.", "schedule"),
+			"Unix time at which the last successful run ended, or 0 if none is known.",
+			"schedule"),
+		duration: desc("rowlock_schedule_last_duration_seconds",
+			"Duration of the newest run, or its age if it is unfinished.",
+			"schedule"),
+		slow: desc("rowlock_schedule_slow",
+			"1 if an unfinished run or the last run takes far longer than usual.",
+			"schedule"),
 	}
 }
 
 func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.alerting, c.grouped, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
-		ch <- d
+	for _, desc := range []*prometheus.Desc{
+		c.totals, c.unhealthy, c.alerting, c.grouped, c.verdict,
+		c.lastRun, c.lastSuccess, c.duration, c.slow,
+	} {
+		ch <- desc
 	}
 }
 
+// namedHealth is a schedule that may get its own label.
 type namedHealth struct {
 	id          task.ID
 	name, queue string
@@ -67,82 +93,132 @@ type namedHealth struct {
 	alerting bool
 }
 
+// scheduleScrape collects the health of all schedules for one scrape.
+type scheduleScrape struct {
+	limit    int
+	previous map[task.ID]bool // see scheduleCollector.previous
+	current  map[task.ID]bool // becomes previous for the next scrape
+	totals   map[string]int   // by verdict
+
+	// The candidates for a label, in their order of precedence. Each list has up to limit.
+	kept, unhealthy, ended, acknowledged, others []namedHealth
+
+	// A schedule counts as unlabelled until assignLabels gives it a label.
+	unlabelledUnhealthy float64
+	unlabelledAlerting  float64
+	byQueue             map[string]float64 // the alerting schedules without a label
+}
+
+// add counts a schedule, and makes it a candidate for a label.
+func (s *scheduleScrape) add(
+	schedule *task.Schedule, report *diagnosis.ScheduleReport, alerting bool,
+) {
+	s.totals[report.GetVerdict()]++
+	s.unlabelledUnhealthy += oneIf(report.GetUnhealthy())
+	queue := otherQueues
+	if alerting {
+		if queues := schedule.Queues(); len(queues) > 0 {
+			queue = queues[0]
+		}
+		s.unlabelledAlerting++
+		s.byQueue[queue]++
+		s.current[schedule.ID] = false
+	}
+
+	hadLabel, wasAlerting := s.previous[schedule.ID]
+	list := &s.others
+	switch {
+	case alerting && hadLabel:
+		list = &s.kept
+	case alerting && report.GetUnhealthy():
+		list = &s.unhealthy
+	case alerting && wasAlerting:
+		return // it has recovered without a label, so a label would fire a new alert
+	case alerting:
+		list = &s.ended
+	case report.GetUnhealthy():
+		list = &s.acknowledged
+	}
+	if len(*list) < s.limit {
+		*list = append(*list, namedHealth{schedule.ID, schedule.Name, queue, report, alerting})
+	}
+}
+
+// assignLabels returns the schedules that get their own label, and removes them from the counts of
+// those without one.
+func (s *scheduleScrape) assignLabels() []namedHealth {
+	candidates := slices.Concat(s.kept, s.unhealthy, s.ended, s.acknowledged, s.others)
+	labelled := candidates[:min(len(candidates), s.limit)]
+	for _, health := range labelled {
+		s.unlabelledUnhealthy -= oneIf(health.GetUnhealthy())
+		if health.alerting {
+			s.current[health.id] = true
+			s.unlabelledAlerting--
+			s.byQueue[health.queue]--
+		}
+	}
+	return labelled
+}
+
+// Collect examines all schedules and exports their health, if this member is the leader.
 func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.watch.Node.Status().Serving {
 		c.previous.Store(nil)
 		return
 	}
-	var previous map[task.ID]bool
-	if p := c.previous.Load(); p != nil {
-		previous = *p
+
+	scrape := &scheduleScrape{
+		limit:   c.limit,
+		current: map[task.ID]bool{},
+		totals:  map[string]int{},
+		byQueue: map[string]float64{},
 	}
-	current := map[task.ID]bool{}
-	var kept, unhealthy, ended, acknowledged, others []namedHealth
-	totals, one := map[string]int{}, map[bool]float64{true: 1}
-	var unlabelledUnhealthy, unlabelledAlerting float64
-	byQueue := map[string]float64{} // the alerting schedules without a label
-	err := c.watch.Examine(context.Background(), func(s *task.Schedule, h *diagnosis.ScheduleReport, alerting bool) {
-		list, queue := &others, otherQueues
-		totals[h.GetVerdict()]++
-		unlabelledUnhealthy += one[h.GetUnhealthy()]
-		if alerting {
-			if queues := s.Queues(); len(queues) > 0 {
-				queue = queues[0]
-			}
-			unlabelledAlerting++
-			byQueue[queue]++
-			current[s.ID] = false
-		}
-		hadLabel, wasAlerting := previous[s.ID]
-		switch {
-		case alerting && hadLabel:
-			list = &kept
-		case alerting && h.GetUnhealthy():
-			list = &unhealthy
-		case alerting && wasAlerting:
-			return
-		case alerting:
-			list = &ended
-		case h.GetUnhealthy():
-			list = &acknowledged
-		}
-		if len(*list) < c.limit {
-			*list = append(*list, namedHealth{s.ID, s.Name, queue, h, alerting})
-		}
-	})
-	if err != nil { // partial totals would look healthier than they are
-		return
+	if previous := c.previous.Load(); previous != nil {
+		scrape.previous = *previous
 	}
-	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	if err := c.watch.Examine(context.Background(), scrape.add); err != nil {
+		return // partial totals would look healthier than they are
+	}
+
+	gauge := func(desc *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
 	for _, verdict := range diagnosis.ScheduleVerdicts {
-		gauge(c.totals, float64(totals[verdict]), verdict)
+		gauge(c.totals, float64(scrape.totals[verdict]), verdict)
 	}
-	labelled := slices.Concat(kept, unhealthy, ended, acknowledged, others)
-	for _, h := range labelled[:min(len(labelled), c.limit)] {
-		if h.alerting {
-			current[h.id] = true
-		}
-		unlabelledUnhealthy -= one[h.GetUnhealthy()]
-		unlabelledAlerting -= one[h.alerting]
-		byQueue[h.queue] -= one[h.alerting]
-		gauge(c.unhealthy, one[h.GetUnhealthy()], h.name)
-		gauge(c.alerting, one[h.alerting], h.name)
-		gauge(c.verdict, 1, h.name, h.GetVerdict())
-		gauge(c.lastRun, float64(h.GetLastRun().GetNominalAt().GetSeconds()), h.name)
-		gauge(c.lastSuccess, float64(h.GetLastSuccess().GetEndedAt().GetSeconds()), h.name)
-		gauge(c.duration, h.GetLastRun().GetDurationSeconds(), h.name)
-		gauge(c.slow, one[h.GetSlow()], h.name)
+
+	for _, health := range scrape.assignLabels() {
+		gauge(c.unhealthy, oneIf(health.GetUnhealthy()), health.name)
+		gauge(c.alerting, oneIf(health.alerting), health.name)
+		gauge(c.verdict, 1, health.name, health.GetVerdict())
+		gauge(c.lastRun, float64(health.GetLastRun().GetNominalAt().GetSeconds()), health.name)
+		gauge(c.lastSuccess, float64(health.GetLastSuccess().GetEndedAt().GetSeconds()), health.name)
+		gauge(c.duration, health.GetLastRun().GetDurationSeconds(), health.name)
+		gauge(c.slow, oneIf(health.GetSlow()), health.name)
 	}
+	current := scrape.current // a pointer into scrape would keep its reports in memory
 	c.previous.Store(&current)
-	gauge(c.unhealthy, unlabelledUnhealthy, otherQueues)
-	gauge(c.alerting, unlabelledAlerting, otherQueues)
-	maps.DeleteFunc(byQueue, func(queue string, n float64) bool { return n == 0 || queue == otherQueues })
-	queues := slices.Sorted(maps.Keys(byQueue))
+	gauge(c.unhealthy, scrape.unlabelledUnhealthy, otherQueues)
+	gauge(c.alerting, scrape.unlabelledAlerting, otherQueues)
+
+	maps.DeleteFunc(scrape.byQueue, func(queue string, count float64) bool {
+		return count == 0 || queue == otherQueues
+	})
+	queues := slices.Sorted(maps.Keys(scrape.byQueue))
+	ungrouped := scrape.unlabelledAlerting
 	for _, queue := range queues[:min(len(queues), maxScheduleGroups)] {
-		unlabelledAlerting -= byQueue[queue]
-		gauge(c.grouped, byQueue[queue], queue)
+		ungrouped -= scrape.byQueue[queue]
+		gauge(c.grouped, scrape.byQueue[queue], queue)
 	}
-	gauge(c.grouped, unlabelledAlerting, otherQueues) // even if it is 0, because it tells the rules that this version has the metric
+
+	// This is exported even if it is 0, because it tells the rules that this version has the metric.
+	gauge(c.grouped, ungrouped, otherQueues)
+}
+
+// oneIf returns the value of a gauge for a condition.
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
 }
