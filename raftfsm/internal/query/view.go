@@ -20,12 +20,12 @@ type View struct {
 	index uint64
 }
 
-// WithView calls fn with a view of machine m, which has applied the log up to index, and store s.
-// The caller must hold the machine's read lock.
-func WithView(m *task.Machine, s *store.Store, index uint64, fn func(*View) error) error {
-	v := &View{Machine: m, store: s, index: index}
-	defer v.close()
-	return fn(v)
+// WithView calls fn with a view of a machine, which has applied the log up to index, and of its
+// state file. The caller must hold the machine's read lock.
+func WithView(m *task.Machine, stateFile *store.Store, index uint64, fn func(*View) error) error {
+	view := &View{Machine: m, store: stateFile, index: index}
+	defer view.close()
+	return fn(view)
 }
 
 func (v *View) close() {
@@ -34,13 +34,14 @@ func (v *View) close() {
 	}
 }
 
+// open returns the view of the state file, which it opens on first use.
 func (v *View) open() (*store.View, error) {
 	if v.disk == nil {
-		d, err := v.store.View()
+		disk, err := v.store.View()
 		if err != nil {
 			return nil, err
 		}
-		v.disk = d
+		v.disk = disk
 	}
 	return v.disk, nil
 }
@@ -62,33 +63,37 @@ func (v *View) WatchPosition() task.Position { return v.Marked(task.EndOf(v.inde
 // Task returns a live or finished task with its payload. It returns false if the task does not
 // exist or has been trimmed from the history, and store.ErrCorrupt if the data on disk is damaged.
 func (v *View) Task(id task.ID) (task.Task, bool, error) {
-	t, ok := v.Machine.Task(id)
+	found, ok := v.Machine.Task(id)
 	if !ok {
 		return v.storedTask(id)
 	}
-	err := v.fillValues(&t)
+
+	err := v.fillValues(&found)
 	if err == nil {
-		err = v.hydrate(&t)
+		err = v.hydrate(&found)
 	}
-	return t, err == nil, err
+	return found, err == nil, err
 }
 
 // fillValues loads the values that a task lacks if it has just finished. They are with the
 // journal's other values until a checkpoint moves them to the history, which the machine learns
 // only afterwards.
-func (v *View) fillValues(t *task.Task) error {
-	if !t.LacksValues() {
+func (v *View) fillValues(finished *task.Task) error {
+	if !finished.LacksValues() {
 		return nil
 	}
-	stored, moved, err := v.storedTask(t.ID)
+
+	stored, moved, err := v.storedTask(finished.ID)
 	if err != nil {
 		return err
 	}
-	if moved && stored.QueueNumber == t.QueueNumber && stored.HistorySequence == t.HistorySequence {
-		*t = stored
+	sameEntry := stored.QueueNumber == finished.QueueNumber &&
+		stored.HistorySequence == finished.HistorySequence
+	if moved && sameEntry {
+		*finished = stored
 		return nil
 	}
-	return v.disk.FillValues(t) // storedTask has opened the disk
+	return v.disk.FillValues(finished) // storedTask has opened the disk
 }
 
 // storedTask returns a task from the part of the history that is on disk.
@@ -97,12 +102,17 @@ func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 	if err != nil {
 		return task.Task{}, false, err
 	}
-	t, ok, err := disk.Finished(id)
-	if err != nil || !ok || t.HistorySequence < v.watermark(t.QueueNumber) || v.Erased(id) {
+	stored, ok, err := disk.Finished(id)
+	if err != nil || !ok {
 		return task.Task{}, false, err
 	}
-	v.CorrectFinished(&t)
-	return t, true, nil
+
+	// The file can still have a task that the machine has trimmed from the history or erased.
+	if stored.HistorySequence < v.watermark(stored.QueueNumber) || v.Erased(id) {
+		return task.Task{}, false, nil
+	}
+	v.CorrectFinished(&stored)
+	return stored, true, nil
 }
 
 // PeekTask returns a live or finished task, or the zero value. Unlike Task, it does not read the
@@ -116,56 +126,63 @@ func (v *View) PeekTask(id task.ID) (task.Task, error) {
 }
 
 // watermark returns the oldest sequence number in a queue's history that may be served.
-func (v *View) watermark(queue uint32) uint64 {
-	q, ok := v.QueueByNumber(queue)
+func (v *View) watermark(number uint32) uint64 {
+	queue, ok := v.QueueByNumber(number)
 	if !ok {
 		return 0
 	}
-	return q.History.First
+	return queue.History.First
 }
 
-// hydrate loads the payload of t if it has been evicted from memory.
-func (v *View) hydrate(t *task.Task) error {
-	if !t.PayloadOnDisk {
+// hydrate loads a task's payload if it has been evicted from memory.
+func (v *View) hydrate(evicted *task.Task) error {
+	if !evicted.PayloadOnDisk {
 		return nil
 	}
 	disk, err := v.open()
 	if err != nil {
 		return err
 	}
-	return hydrate(disk, t)
+	return hydrate(disk, evicted)
 }
 
-// hydrate loads the evicted payload of t from disk. The caller must have opened disk and read t
-// without releasing the state lock in between.
-func hydrate(disk *store.View, t *task.Task) error {
-	if !t.PayloadOnDisk {
+// hydrate loads a task's evicted payload from disk. The caller must have opened disk and read the
+// task without releasing the state lock in between.
+func hydrate(disk *store.View, evicted *task.Task) error {
+	if !evicted.PayloadOnDisk {
 		return nil
 	}
-	payload, err := disk.Payload(t.ID)
-	if errors.Is(err, store.ErrNotFound) && t.State.Finished() { // a checkpoint has already moved the task to the history
-		var f task.Task
+	payload, err := disk.Payload(evicted.ID)
+
+	// A checkpoint may have moved a finished task to the history already.
+	if errors.Is(err, store.ErrNotFound) && evicted.State.Finished() {
+		var stored task.Task
 		var ok bool
-		if f, ok, err = disk.Finished(t.ID); err == nil && !ok {
-			err = fmt.Errorf("payload of task %s: %w", t.ID, store.ErrNotFound)
+		stored, ok, err = disk.Finished(evicted.ID)
+		if err == nil && !ok {
+			err = fmt.Errorf("payload of task %s: %w", evicted.ID, store.ErrNotFound)
 		}
-		payload = f.Payload
+		payload = stored.Payload
 	}
-	if errors.Is(err, store.ErrNotFound) && t.Failure != nil { // no checkpoint has copied the payload of the dead letter yet
-		payload, err = disk.Payload(t.Failure.ID)
+
+	// A failure task uses the payload of its dead letter until a checkpoint has copied it.
+	if errors.Is(err, store.ErrNotFound) && evicted.Failure != nil {
+		payload, err = disk.Payload(evicted.Failure.ID)
 	}
 	if err != nil {
 		return err
 	}
-	t.Payload, t.PayloadOnDisk = payload, false
+
+	evicted.Payload = payload
+	evicted.PayloadOnDisk = false
 	return nil
 }
 
 // StateOf returns the state of a live or finished task without reading a live task's payload. It
 // returns task.None if the task does not exist or has been trimmed from the history.
 func (v *View) StateOf(id task.ID) (task.State, error) {
-	if s := v.LiveState(id); s != task.None {
-		return s, nil
+	if state := v.LiveState(id); state != task.None {
+		return state, nil
 	}
 	t, _, err := v.Task(id)
 	return t.State, err

@@ -16,6 +16,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the requests that wait for one task: WaitTask, and through Await, those of other
+// services. Both are long polls that use waitUntil, which subscribes to the task's events
+// (dispatcher.go) and checks a condition whenever it may have changed. Each waiting request counts
+// against its team's share of Service.waiters.
+
 const (
 	// defaultWait and maxWait are the default and maximum timeouts of WaitTask.
 	defaultWait = 30 * time.Second
@@ -24,7 +29,9 @@ const (
 
 // WaitTask returns when the task has ended, has left the given state or has saved the given
 // checkpoint, or after a timeout.
-func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.WaitTaskResponse, error) {
+func (s *Service) WaitTask(
+	ctx context.Context, req *pb.WaitTaskRequest,
+) (*pb.WaitTaskResponse, error) {
 	ref, err := message.ParseTaskRef("id", req.GetId(), req)
 	if err != nil {
 		return nil, err
@@ -34,24 +41,27 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 		return nil, err
 	}
 	leaves, ok := message.ParseState(req.GetLeavesState())
-	if !ok && req.GetLeavesState() != pb.Task_unspecified || leaves.Finished() {
+	unknownState := !ok && req.GetLeavesState() != pb.Task_unspecified
+	if unknownState || leaves.Finished() {
 		return nil, fault.Invalid(
 			"leaves_state must be scheduled, blocked, pending, running or dead_letter: finished tasks do not change state")
 	}
 	if err := s.checkCheckpoint(req); err != nil {
 		return nil, err
 	}
-	id, err := node.FindTask(ctx, s.node, ref, false)
+
+	id, err := node.FindTask(ctx, s.node, ref, false /* stale */)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, end := s.Within(ctx)
 	defer end()
-	out, err := s.wait(ctx, &awaited{req, id, leaves}, wait)
+	resp, err := s.wait(ctx, &awaited{WaitTaskRequest: req, id: id, leaves: leaves}, wait)
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	return out, err
+	return resp, err
 }
 
 // WaitDuration validates and converts the field wait_seconds.
@@ -65,27 +75,35 @@ func WaitDuration(seconds float64) (time.Duration, error) {
 	return time.Duration(seconds * float64(time.Second)), nil
 }
 
-// Await makes a request of another service wait on the leader for up to d. It calls check at once,
-// and again when the task changes its state or the channel from the last call is closed. It returns
-// when check returns no channel.
-func (s *Service) Await(ctx context.Context, id task.ID, d time.Duration, check func(context.Context) (<-chan struct{}, error)) error {
+// Await makes a request of another service wait on the leader for up to timeout. It calls check at
+// once, and again when the task changes its state or the channel from the last call is closed. It
+// returns when check returns no channel.
+func (s *Service) Await(
+	ctx context.Context,
+	id task.ID,
+	timeout time.Duration,
+	check func(context.Context) (<-chan struct{}, error),
+) error {
 	team := access.From(ctx).Team()
-	if !s.waiters.Take(team, 1) {
+	admitted := s.waiters.Take(team, 1)
+	if !admitted {
 		return fault.ErrWaiters
 	}
 	defer s.waiters.Release(team, 1)
+
 	ctx, end := s.Within(ctx)
 	defer end()
 
 	filter := &task.EventFilter{IDs: map[task.ID]struct{}{id: {}}}
 	anyEvent := func(*task.Event) bool { return true }
-	return s.waitUntil(ctx, filter, anyEvent, d, func(why wakeup) (bool, <-chan struct{}, error) {
+	checkUnlessTimedOut := func(why wakeup) (bool, <-chan struct{}, error) {
 		if why.timedOut {
 			return true, nil, nil
 		}
 		changed, err := check(ctx)
 		return changed == nil, changed, err
-	})
+	}
+	return s.waitUntil(ctx, filter, anyEvent, timeout, checkUnlessTimedOut)
 }
 
 // wakeup says why a waiting request checks its condition.
@@ -144,13 +162,17 @@ func (s *Service) checkCheckpoint(req *pb.WaitTaskRequest) error {
 	case req.GetLeavesState() != pb.Task_unspecified:
 		return fault.Invalid("checkpoint cannot be combined with leaves_state")
 	case message.CheckEntryName(name) != nil:
-		return fault.Invalid("checkpoint must have up to %d bytes without control characters", task.MaxEntryName)
+		return fault.Invalid("checkpoint must have up to %d bytes without control characters",
+			task.MaxEntryName)
 	}
+
+	// Only the leader refuses the request. Another member may lag behind, and its read finds the leader.
 	var level uint32
 	s.node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
-	if level < task.LevelCheckpointEvents && s.node.Serving() { // another member may lag behind, and its read finds the leader
+	if level < task.LevelCheckpointEvents && s.node.Serving() {
 		return fault.New(codes.FailedPrecondition, "feature_level",
-			"a wait for a checkpoint requires feature level %d: finish upgrading all members", task.LevelCheckpointEvents)
+			"a wait for a checkpoint requires feature level %d: finish upgrading all members",
+			task.LevelCheckpointEvents)
 	}
 	return nil
 }
@@ -159,80 +181,93 @@ func (s *Service) checkCheckpoint(req *pb.WaitTaskRequest) error {
 type awaited struct {
 	*pb.WaitTaskRequest
 	id     task.ID
-	leaves task.State
+	leaves task.State // the state that the task must leave, or None
 }
 
 // wait implements WaitTask.
-func (s *Service) wait(ctx context.Context, a *awaited, d time.Duration) (*pb.WaitTaskResponse, error) {
+func (s *Service) wait(
+	ctx context.Context, target *awaited, timeout time.Duration,
+) (*pb.WaitTaskResponse, error) {
 	team := access.From(ctx).Team()
-	if !s.waiters.Take(team, 1) {
-		return s.refuseWait(ctx, a)
+	admitted := s.waiters.Take(team, 1)
+	if !admitted {
+		return s.refuseWait(ctx, target)
 	}
 	defer s.waiters.Release(team, 1)
 
-	var out *pb.WaitTaskResponse
+	var resp *pb.WaitTaskResponse
 	check := func(why wakeup) (done bool, _ <-chan struct{}, err error) {
 		// The first read is linearizable. Later reads follow events that this member has applied.
 		stale := !why.first
-		out, err = s.read(ctx, a, stale, why.matched)
-		done = err != nil || out.GetDone()
+		resp, err = s.read(ctx, target, stale, why.matched)
+		done = err != nil || resp.GetDone()
 		return done, nil, err
 	}
 	filter := &task.EventFilter{
-		IDs:         map[task.ID]struct{}{a.id: {}},
-		Checkpoints: a.GetCheckpoint() != "",
+		IDs:         map[task.ID]struct{}{target.id: {}},
+		Checkpoints: target.GetCheckpoint() != "",
 	}
-	if err := s.waitUntil(ctx, filter, a.wants, d, check); err != nil {
+	if err := s.waitUntil(ctx, filter, target.wants, timeout, check); err != nil {
 		return nil, err
 	}
-	return out, nil
+	return resp, nil
 }
 
 // refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and
 // the wait is already over, it returns the result, so that clients can still poll.
-func (s *Service) refuseWait(ctx context.Context, a *awaited) (*pb.WaitTaskResponse, error) {
-	if a.GetCheckpoint() != "" {
-		if out, err := s.read(ctx, a, false, false); err != nil || out.GetDone() {
-			return out, err
+func (s *Service) refuseWait(ctx context.Context, target *awaited) (*pb.WaitTaskResponse, error) {
+	if target.GetCheckpoint() != "" {
+		resp, err := s.read(ctx, target, false /* stale */, false /* left */)
+		if err != nil || resp.GetDone() {
+			return resp, err
 		}
 	}
 	return nil, fault.ErrWaiters
 }
 
 // read returns the response for the task's current state. left means that an event has shown the
-// task leaving a.leaves.
-func (s *Service) read(ctx context.Context, a *awaited, stale, left bool) (*pb.WaitTaskResponse, error) {
-	t, at, err := node.ReadTask(ctx, s.node, a.id, stale)
+// task leaving target.leaves.
+func (s *Service) read(
+	ctx context.Context, target *awaited, stale, left bool,
+) (*pb.WaitTaskResponse, error) {
+	current, position, err := node.ReadTask(ctx, s.node, target.id, stale)
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.WaitTaskResponse{Task: message.ViewTask(&t, a.GetOmitPayload()), Done: ended(t.State), Position: at.String()}
-	if a.leaves != task.None {
-		out.Done = left || t.State != a.leaves
+
+	resp := &pb.WaitTaskResponse{
+		Task:     message.ViewTask(&current, target.GetOmitPayload()),
+		Done:     ended(current.State),
+		Position: position.String(),
 	}
-	if a.GetCheckpoint() == "" {
-		return out, nil
+	if target.leaves != task.None {
+		resp.Done = left || current.State != target.leaves
 	}
+	if target.GetCheckpoint() == "" {
+		return resp, nil
+	}
+
 	// The checkpoint is read second, so a task that has ended has its last value.
-	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
-		e, err := v.SavedCheckpoint(a.id, a.GetCheckpoint(), a.GetAfter())
-		if e != nil {
-			out.Checkpoint, out.Done = message.ViewEntry(e), true
+	err = s.node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
+		entry, err := view.SavedCheckpoint(target.id, target.GetCheckpoint(), target.GetAfter())
+		if entry != nil {
+			resp.Checkpoint = message.ViewEntry(entry)
+			resp.Done = true
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	return resp, nil
 }
 
 // wants reports whether an event may end the wait.
-func (a *awaited) wants(e *task.Event) bool {
+func (a *awaited) wants(event *task.Event) bool {
 	if a.leaves != task.None {
-		return e.From == a.leaves && e.To != a.leaves
+		return event.From == a.leaves && event.To != a.leaves
 	}
-	return e.Kind == task.EventCheckpoint || e.To == task.None || ended(e.To)
+	return event.Kind == task.EventCheckpoint || event.To == task.None || ended(event.To)
 }
 
 // ended reports whether s is a state that a task leaves only through manual action, if at all.
