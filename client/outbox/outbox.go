@@ -70,15 +70,17 @@ func (t Table) EnqueueMany(ctx context.Context, tx Tx, tasks []client.NewTask) e
 	return enqueue(ctx, t, tx, tasks)
 }
 
-func enqueue(ctx context.Context, t AnyTable, tx Tx, tasks []client.NewTask) error {
+// enqueue implements EnqueueMany for all kinds of table.
+func enqueue(ctx context.Context, table AnyTable, tx Tx, tasks []client.NewTask) error {
 	if len(tasks) == 0 {
 		return nil
 	}
-	query, list, err := t.Statement(tasks...)
+
+	query, argument, err := table.Statement(tasks...)
 	if err != nil {
 		return err
 	}
-	if _, err := tx.ExecContext(ctx, query, list); err != nil {
+	if _, err := tx.ExecContext(ctx, query, argument); err != nil {
 		return fmt.Errorf("outbox: %w", err)
 	}
 	return nil
@@ -89,16 +91,23 @@ func (t Table) Statement(tasks ...client.NewTask) (query, argument string, err e
 	return statement(t, tasks)
 }
 
-func statement(t AnyTable, tasks []client.NewTask) (query, argument string, err error) {
-	checked, invalid := slices.Clone(tasks), make([]error, len(tasks))
-	for i := range checked { // The last option sees the complete task.
-		checked[i].Options = append(slices.Clip(tasks[i].Options), func(t *rowlockv1.NewTask) { invalid[i] = validate(t) })
+// statement implements Statement for all kinds of table.
+func statement(table AnyTable, tasks []client.NewTask) (query, argument string, err error) {
+	// A task is complete only once its options have been applied, which happens while it is
+	// encoded. An added last option therefore validates it. The caller's slices are not changed.
+	checked := slices.Clone(tasks)
+	invalid := make([]error, len(tasks))
+	for i := range checked {
+		check := func(complete *rowlockv1.NewTask) { invalid[i] = validate(complete) }
+		checked[i].Options = append(slices.Clip(tasks[i].Options), check)
 	}
+
 	list, err := json.Marshal(checked)
-	if err = cmp.Or(cmp.Or(invalid...), err); err != nil {
+	err = cmp.Or(cmp.Or(invalid...), err)
+	if err != nil {
 		return "", "", fmt.Errorf("outbox: %w", err)
 	}
-	return t.insert(), string(list), nil
+	return table.insert(), string(list), nil
 }
 
 func (t Table) insert() string {

@@ -14,21 +14,28 @@ type database struct {
 	end  context.CancelFunc // interrupts tx
 }
 
+// Connect does nothing, because the pool connects on demand.
 func (*database) Connect(context.Context) error { return nil }
 
-func (d *database) Query(ctx context.Context, statement string, args ...string) (all [][]string, err error) {
-	query, params := d.pool.QueryContext, make([]any, len(args))
+// Query runs a statement, in the transaction if one is open, and returns its rows as text.
+func (d *database) Query(
+	ctx context.Context, statement string, args ...string,
+) (all [][]string, err error) {
+	query := d.pool.QueryContext
 	if d.tx != nil {
 		query = d.tx.QueryContext
 	}
+	params := make([]any, len(args))
 	for i, arg := range args {
 		params[i] = arg
 	}
+
 	rows, err := query(ctx, statement, params...)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
+
 	for rows.Next() {
 		row, err := scan(rows)
 		if err != nil {
@@ -39,16 +46,19 @@ func (d *database) Query(ctx context.Context, statement string, args ...string) 
 	return all, rows.Err()
 }
 
+// scan returns the columns of the current row as text. NULL is empty.
 func scan(rows *sql.Rows) ([]string, error) {
 	columns, err := rows.Columns()
 	if err != nil {
 		return nil, err
 	}
+
 	values := make([]any, len(columns))
 	for i := range values {
 		values[i] = new(sql.NullString)
 	}
 	err = rows.Scan(values...)
+
 	text := make([]string, len(values))
 	for i, value := range values {
 		text[i] = value.(*sql.NullString).String
@@ -60,21 +70,25 @@ func scan(rows *sql.Rows) ([]string, error) {
 // transaction, so Begin creates a separate one. Begin and Commit cancel that context if their ctx
 // is done before they return.
 func (d *database) Begin(ctx context.Context) (err error) {
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	txCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, end)()
-	if d.tx, err = d.pool.BeginTx(life, nil); err != nil {
+
+	d.tx, err = d.pool.BeginTx(txCtx, nil)
+	if err != nil {
 		end()
 	}
 	d.end = end
 	return err
 }
 
+// Commit commits the transaction, and releases it whether or not that succeeds.
 func (d *database) Commit(ctx context.Context) error {
 	defer d.Release(ctx)
 	defer context.AfterFunc(ctx, d.end)()
 	return d.tx.Commit()
 }
 
+// Release rolls back the transaction, if one is open.
 func (d *database) Release(context.Context) {
 	if d.tx != nil {
 		d.end() // first, because a rollback would wait for a database that does not respond

@@ -35,11 +35,14 @@ type Config struct {
 	// Table is the outbox table, whose type is the kind of database, such as [outbox.SQLite]. The
 	// default is [outbox.Default].
 	Table outbox.AnyTable
+
 	// PollInterval is how often an idle relay looks for rows. The default is 1 s.
 	PollInterval time.Duration
+
 	// Timeout limits how long a statement may run and, in PostgreSQL, how long a stalled relay may
 	// hold row locks. It must be between 1 s and 24 h. The default is 30 s.
 	Timeout time.Duration
+
 	// Logger receives failures and rejected rows. By default, warnings go to standard error.
 	Logger *slog.Logger
 }
@@ -59,8 +62,13 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 	if config.Table == nil {
 		config.Table = outbox.Default
 	}
-	config.PollInterval, config.Timeout = cmp.Or(config.PollInterval, time.Second), cmp.Or(config.Timeout, 30*time.Second)
-	config.Logger = cmp.Or(config.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	config.PollInterval = cmp.Or(config.PollInterval, time.Second)
+	config.Timeout = cmp.Or(config.Timeout, 30*time.Second)
+	if config.Logger == nil {
+		warnings := &slog.HandlerOptions{Level: slog.LevelWarn}
+		config.Logger = slog.New(slog.NewTextHandler(os.Stderr, warnings))
+	}
+
 	switch {
 	case db == nil || c == nil:
 		return nil, errors.New("relay: a database and a client are required")
@@ -69,19 +77,36 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 	case config.Timeout < time.Second || config.Timeout > 24*time.Hour:
 		return nil, fmt.Errorf("relay: Timeout is %v, want 1s to 24h", config.Timeout)
 	}
-	r := &Relay{db: db, tasks: rowlockv1.NewTaskServiceClient(c.Conn()), config: config, monitor: engine.NewMonitor(config.Table)}
-	if err := r.engine().Check(ctx); err != nil {
-		return nil, fmt.Errorf("relay: cannot read the outbox table: %w; Config.Table must be outbox.Default for PostgreSQL or outbox.SQLite "+
-			"for SQLite, or a name of the same type, and is created with %s", err, config.Table.Schema())
+
+	relay := &Relay{
+		db:      db,
+		tasks:   rowlockv1.NewTaskServiceClient(c.Conn()),
+		config:  config,
+		monitor: engine.NewMonitor(config.Table),
 	}
-	return r, nil
+	if err := relay.engine().Check(ctx); err != nil {
+		return nil, fmt.Errorf(
+			"relay: cannot read the outbox table: %w; "+
+				"Config.Table must be outbox.Default for PostgreSQL or outbox.SQLite for SQLite, "+
+				"or a name of the same type, and is created with %s",
+			err, config.Table.Schema())
+	}
+	return relay, nil
 }
 
+// engine returns a new engine for one call. Concurrent calls cannot share one, because its database
+// holds the open transaction.
 func (r *Relay) engine() *engine.Relay {
-	c := &r.config
 	return &engine.Relay{
-		DB: &database{pool: r.db}, Table: c.Table, PollInterval: c.PollInterval, Timeout: c.Timeout, TimeoutName: "Config.Timeout",
-		TableSetting: "Config.Table", Tasks: r.tasks, Log: c.Logger, Monitor: r.monitor,
+		DB:           &database{pool: r.db},
+		Table:        r.config.Table,
+		PollInterval: r.config.PollInterval,
+		Timeout:      r.config.Timeout,
+		TimeoutName:  "Config.Timeout",
+		TableSetting: "Config.Table",
+		Tasks:        r.tasks,
+		Log:          r.config.Logger,
+		Monitor:      r.monitor,
 	}
 }
 
