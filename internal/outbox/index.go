@@ -45,14 +45,19 @@ func (x *index) refresh(ctx context.Context) error {
 	if err := x.sweepIfDue(ctx); err != nil {
 		return err
 	}
-	for x.partial = true; x.partial && !x.hasFullBatch(time.Now()); {
+
+	x.partial = true
+	for x.partial && !x.hasFullBatch(time.Now()) {
 		if err := x.readTail(ctx); err != nil {
 			return err
 		}
 	}
+
+	// The gaps and bounds are checked after new rows, and otherwise once per poll interval.
 	if x.rows.len == 0 || !x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval {
 		return nil
 	}
+
 	now := time.Now()
 	if err := x.readGaps(ctx); err != nil {
 		return err
@@ -60,34 +65,44 @@ func (x *index) refresh(ctx context.Context) error {
 	if err := x.readBounds(ctx); err != nil {
 		return err
 	}
-	x.unchecked, x.checkedAt = false, now
+	x.unchecked = false
+	x.checkedAt = now
 	return nil
 }
 
 // readTail adds a page of rows after the last entry that still exists.
 func (x *index) readTail(ctx context.Context) error {
-	for n := 1; ; n = min(2*n, outboxBatch) {
-		last, after := x.rows.last(), int64(math.MinInt64)
+	for suspects := 1; ; suspects = min(2*suspects, outboxBatch) {
+		last := x.rows.last()
+		after := int64(math.MinInt64)
 		if last != nil {
 			after = last.position
 		}
 		x.gaps.dropAfter(after)
-		page, err := x.readPage(ctx, after, outboxBatch, true)
+
+		page, err := x.readPage(ctx, after, outboxBatch, true /* tasks */)
 		if err != nil {
 			return err
 		}
+		partial := len(page) == outboxBatch
 		if last == nil {
-			x.append(after, page, len(page) == outboxBatch)
+			x.append(after, page, partial)
 			return nil
 		}
-		if len(page) > 0 && page[0].position == last.position && page[0].id == last.id {
-			x.append(after, page[1:], len(page) == outboxBatch)
+		lastExists := len(page) > 0 && page[0].position == last.position && page[0].id == last.id
+		if lastExists {
+			x.append(after, page[1:], partial)
 			return nil
 		}
+
+		// The last row is gone, so those before it are probably gone too. Each round verifies twice as
+		// many of them.
 		x.remove(last)
-		var earlier []*entry // are probably gone too
-		for e := x.rows.last(); e != nil && len(earlier) < n; e = x.rows.before(e.position) {
-			earlier = append(earlier, e)
+		var earlier []*entry
+		previous := x.rows.last()
+		for previous != nil && len(earlier) < suspects {
+			earlier = append(earlier, previous)
+			previous = x.rows.before(previous.position)
 		}
 		if _, err := x.verify(ctx, earlier); err != nil {
 			return err
@@ -95,14 +110,16 @@ func (x *index) readTail(ctx context.Context) error {
 	}
 }
 
+// append adds a page of rows that follow the given position, and notes the skipped positions that
+// may still be committed.
 func (x *index) append(after int64, page []record, partial bool) {
-	for _, r := range page {
-		if r.position > after+1 && x.table.commitsLate() {
-			x.gaps.add(after+1, r.position-1)
+	for _, row := range page {
+		if row.position > after+1 && x.table.commitsLate() {
+			x.gaps.add(after+1, row.position-1)
 		}
-		x.add(r, 0)
-		after = r.position
-		x.readTo = r.position
+		x.add(row, 0 /* sleep */)
+		after = row.position
+		x.readTo = row.position
 		x.unchecked = true
 	}
 	x.partial = partial
@@ -111,14 +128,17 @@ func (x *index) append(after int64, page []record, partial bool) {
 // readBounds reads the table's lowest and highest positions.
 func (x *index) readBounds(ctx context.Context) error {
 	table := x.relay.Table.Quoted()
-	bounds, err := x.positions(ctx, "SELECT p FROM (SELECT min(position) AS p FROM "+table+" UNION ALL SELECT max(position) FROM "+table+
-		") AS bounds WHERE p IS NOT NULL")
+	query := "SELECT p FROM (SELECT min(position) AS p FROM " + table +
+		" UNION ALL SELECT max(position) FROM " + table + ") AS bounds WHERE p IS NOT NULL"
+	bounds, err := x.positions(ctx, query)
 	if err != nil || len(bounds) == 0 {
 		return err
 	}
+
 	x.end = slices.Max(bounds)
-	if x.rows.at(slices.Min(bounds)) == nil {
-		x.rewind(slices.Min(bounds))
+	lowest := slices.Min(bounds)
+	if x.rows.at(lowest) == nil {
+		x.rewind(lowest)
 	}
 	return nil
 }
@@ -140,7 +160,7 @@ func (x *index) rewind(position int64) {
 // verify looks up known rows without their tasks, and reloads those that differ. It reports whether
 // an error has been cleared.
 func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err error) {
-	found, err := x.lookUp(ctx, positionsOf(entries), false)
+	found, err := x.lookUp(ctx, positionsOf(entries), false /* tasks */)
 	if err != nil {
 		return false, err
 	}
@@ -148,24 +168,27 @@ func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err
 }
 
 // compare is like verify, given the rows that have been read in place of the entries.
-func (x *index) compare(ctx context.Context, entries []*entry, found []record) (cleared bool, err error) {
+func (x *index) compare(
+	ctx context.Context, entries []*entry, found []record,
+) (cleared bool, err error) {
 	var changed []*entry
-	for e, r := range x.match(entries, found) {
-		if r.version != e.version {
-			changed, cleared = append(changed, e), cleared || e.state != waiting && r.state == waiting
+	for known, row := range x.match(entries, found) {
+		if row.version != known.version {
+			changed = append(changed, known)
+			cleared = cleared || known.state != waiting && row.state == waiting
 		}
 	}
-	return cleared, x.reload(ctx, changed, 0)
+	return cleared, x.reload(ctx, changed, 0 /* sleep */)
 }
 
 // reload replaces entries with their current rows, which sleep for at least the given time.
 func (x *index) reload(ctx context.Context, entries []*entry, sleep time.Duration) error {
-	found, err := x.lookUp(ctx, positionsOf(entries), true)
+	found, err := x.lookUp(ctx, positionsOf(entries), true /* tasks */)
 	if err != nil {
 		return err
 	}
-	for _, r := range x.match(entries, found) {
-		x.add(r, sleep)
+	for _, row := range x.match(entries, found) {
+		x.add(row, sleep)
 	}
 	return nil
 }
@@ -173,14 +196,19 @@ func (x *index) reload(ctx context.Context, entries []*entry, sleep time.Duratio
 // match yields each entry with its row, and removes the entries that have none.
 func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record] {
 	byPosition := make(map[int64]record, len(found))
-	for _, r := range found {
-		byPosition[r.position] = r
+	for _, row := range found {
+		byPosition[row.position] = row
 	}
+
 	return func(yield func(*entry, record) bool) {
-		for _, e := range entries {
-			if r, ok := byPosition[e.position]; !ok || r.id != e.id {
-				x.remove(e)
-			} else if !yield(e, r) {
+		for _, known := range entries {
+			row, ok := byPosition[known.position]
+			if !ok || row.id != known.id {
+				x.remove(known)
+				continue
+			}
+			more := yield(known, row)
+			if !more {
 				return
 			}
 		}
@@ -189,13 +217,22 @@ func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record
 
 // add puts a row that was read with its task into the backlog. The row sleeps until its retry is
 // due, and for at least the given time.
-func (x *index) add(r record, sleep time.Duration) {
-	queue, keys := r.route(x.seed)
-	if (r.state == noRoom || r.state == oversized) && !x.once { // a relay of version 0.7.0 may have set a long backoff
-		r.dueIn = min(r.dueIn, outboxProbe)
+func (x *index) add(row record, sleep time.Duration) {
+	queue, keys := row.route(x.seed)
+
+	// A relay of version 0.7.0 may have set a long backoff.
+	if (row.state == noRoom || row.state == oversized) && !x.once {
+		row.dueIn = min(row.dueIn, outboxProbe)
 	}
-	e := &entry{position: r.position, id: r.id, version: r.version, task: maphash.String(x.seed, r.task), keys: keys}
-	x.put(e, queue, max(r.dueIn, sleep), time.Now())
+
+	added := &entry{
+		position: row.position,
+		id:       row.id,
+		version:  row.version,
+		task:     maphash.String(x.seed, row.task),
+		keys:     keys,
+	}
+	x.put(added, queue, max(row.dueIn, sleep), time.Now())
 }
 
 // markEdited marks the claimed rows whose tasks have changed since they were read.

@@ -11,28 +11,39 @@ import (
 	"time"
 )
 
+// This file is the dialect of PostgreSQL. A claim has two steps. The first commits sent_at, so that
+// it survives a relay that dies while it sends. The second locks the rows in a transaction, which
+// keeps other relays from sending them too. The locks are a lease: hold renews it, and the database
+// ends it if the relay stalls. doc.go explains why correctness does not depend on the locks.
+
 // postgres claims rows by locking them in a transaction, which lasts until their results are recorded.
 type postgres struct {
 	*Relay
 	retryCutoff string // SQL expression; rejected rows are retried if retry_at is at or before it
-	probing     bool
+	probing     bool   // see sendable
 }
 
 func (o *postgres) check(ctx context.Context) error {
-	return o.exec(ctx, "SELECT id::text, position, task, sent_at, error, retry_at, tries FROM "+o.Table.Quoted()+" LIMIT 0")
+	const columns = "id::text, position, task, sent_at, error, retry_at, tries"
+	return o.exec(ctx, "SELECT "+columns+" FROM "+o.Table.Quoted()+" LIMIT 0")
 }
 
 func (o *postgres) stopRetries(ctx context.Context) error {
 	now, err := o.query(ctx, "SELECT extract(epoch FROM now())::text")
-	if err == nil {
-		o.retryCutoff, o.probing = "to_timestamp("+now[0][0]+")", false
+	if err != nil {
+		return err
 	}
-	return err
+	o.retryCutoff = "to_timestamp(" + now[0][0] + ")"
+	o.probing = false
+	return nil
 }
 
 func (o *postgres) expressions() expressions {
 	return expressions{
-		id: "id::text", task: "task::text", retryAt: "extract(epoch FROM retry_at)::text", now: "extract(epoch FROM " + o.retryCutoff + ")::text",
+		id:      "id::text",
+		task:    "task::text",
+		retryAt: "extract(epoch FROM retry_at)::text",
+		now:     "extract(epoch FROM " + o.retryCutoff + ")::text",
 	}
 }
 
@@ -45,28 +56,38 @@ func (*postgres) commitsLate() bool { return true }
 // claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no
 // rows, no transaction is left open.
 func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxRow, error) {
-	marked, err := o.query(ctx, "UPDATE "+o.Table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE id = ANY (ARRAY(SELECT id FROM "+
-		o.unlocked(ids)+")) RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END")
+	mark := "UPDATE " + o.Table.Quoted() + " SET sent_at = coalesce(sent_at, now())" +
+		" WHERE id = ANY (ARRAY(SELECT id FROM " + o.unlocked(ids) + "))" +
+		" RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END"
+	marked, err := o.query(ctx, mark)
 	if err != nil || len(marked) == 0 {
 		return nil, err
 	}
-	ownMark := map[string]string{}
+	ownMark := map[string]string{} // by row ID, the sent_at that this claim has set, or ""
 	for _, row := range marked {
 		ownMark[row[0]] = row[1]
 	}
+
 	if err := o.begin(ctx); err != nil {
 		return nil, err
 	}
-	rows, err := o.query(ctx, "SELECT id::text, task::text, extract(epoch FROM sent_at)::text, (sent_at < now() - "+
-		interval(outboxResendWindow)+")::text FROM "+o.unlocked(slices.Collect(maps.Keys(ownMark))))
+	lock := "SELECT id::text, task::text, extract(epoch FROM sent_at)::text," +
+		" (sent_at < now() - " + interval(outboxResendWindow) + ")::text" +
+		" FROM " + o.unlocked(slices.Collect(maps.Keys(ownMark)))
+	rows, err := o.query(ctx, lock)
 	if err != nil {
 		return nil, err
 	}
+
 	claimed := map[string]*outboxRow{}
 	for _, row := range rows {
-		if row[2] != "" { // otherwise another relay has cleared sent_at in the meantime
-			claimed[row[0]] = claimedRow(row[0], row[1], row[2], row[2] == ownMark[row[0]], row[3] == "true")
+		id, sentAt := row[0], row[2]
+		if sentAt == "" {
+			continue // another relay has cleared sent_at in the meantime
 		}
+		own := sentAt == ownMark[id]
+		forgotten := row[3] == "true"
+		claimed[id] = claimedRow(id, row[1], sentAt, own, forgotten)
 	}
 	if len(claimed) == 0 {
 		return nil, o.withTimeout(ctx, o.DB.Commit)
@@ -77,7 +98,8 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 // unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that
 // no other relay has locked.
 func (o *postgres) unlocked(ids []string) string {
-	return o.Table.Quoted() + " WHERE " + hasID(ids) + " AND " + sendable("retry_at <= "+o.retryCutoff, o.probing) +
+	return o.Table.Quoted() + " WHERE " + hasID(ids) +
+		" AND " + sendable("retry_at <= "+o.retryCutoff, o.probing) +
 		" ORDER BY position FOR UPDATE SKIP LOCKED"
 }
 
@@ -90,6 +112,7 @@ func anyOf(list, sqlType string) string {
 	return "ANY (ARRAY(SELECT unnest('{" + list + "}'::" + sqlType + "[])))"
 }
 
+// interval formats a duration as an SQL literal, in whole seconds.
 func interval(d time.Duration) string { return fmt.Sprintf("interval '%d seconds'", seconds(d)) }
 
 // begin starts a transaction whose row locks are a lease: the database ends the session if this
@@ -99,8 +122,11 @@ func (o *postgres) begin(ctx context.Context) error {
 	if err := o.withTimeout(ctx, o.DB.Begin); err != nil {
 		return err
 	}
-	return o.exec(ctx, fmt.Sprintf("SELECT set_config('idle_in_transaction_session_timeout', '%[1]d', true), "+
-		"set_config('tcp_user_timeout', '%[1]d', true)", o.Timeout.Milliseconds()))
+	settings := fmt.Sprintf(
+		"SELECT set_config('idle_in_transaction_session_timeout', '%[1]d', true), "+
+			"set_config('tcp_user_timeout', '%[1]d', true)",
+		o.Timeout.Milliseconds())
+	return o.exec(ctx, settings)
 }
 
 // hold renews the lease while work runs. If a renewal fails, it cancels work.
@@ -112,6 +138,7 @@ func (o *postgres) hold(ctx context.Context, work func(context.Context)) error {
 		defer close(done)
 		work(working)
 	}()
+
 	for {
 		select {
 		case <-done:
@@ -133,23 +160,26 @@ func (o *postgres) finish(ctx context.Context, enqueued []string, updates []upda
 		}
 	}
 	if len(enqueued) > 0 {
-		if err := o.exec(ctx, "DELETE FROM "+o.Table.Quoted()+" WHERE "+hasID(enqueued)); err != nil {
+		deletion := "DELETE FROM " + o.Table.Quoted() + " WHERE " + hasID(enqueued)
+		if err := o.exec(ctx, deletion); err != nil {
 			return err
 		}
 	}
 	return o.withTimeout(ctx, o.DB.Commit)
 }
 
+// update records the results of the rows that were not enqueued, in one statement.
 func (o *postgres) update(ctx context.Context, updates []update) error {
 	encoding, err := o.query(ctx, "SELECT current_setting('server_encoding')")
 	if err != nil {
 		return err
 	}
-	if encoding[0][0] != "UTF8" { // it may be unable to store other characters
+	if encoding[0][0] != "UTF8" { // another encoding may be unable to store characters outside ASCII
 		for i := range updates {
 			updates[i].Error = strings.Map(asciiOnly, updates[i].Error)
 		}
 	}
+
 	list, err := json.Marshal(updates)
 	if err != nil {
 		return err
@@ -158,15 +188,19 @@ func (o *postgres) update(ctx context.Context, updates []update) error {
 	for _, u := range updates {
 		ids = append(ids, u.ID)
 	}
+
 	// now() is the start of the transaction, which precedes the requests.
-	return o.exec(ctx, fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error),
+	statement := fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error),
 		tries = CASE WHEN r.probe THEN greatest(t.tries, 1) ELSE t.tries + (r.error IS NOT NULL)::int END,
 		retry_at = CASE WHEN r.error IS NULL THEN t.retry_at WHEN r.probe THEN now() + %s
 			WHEN r.again THEN now() + least(%s * 2 ^ least(t.tries, 20), CASE WHEN r.clear THEN %s ELSE %s END) END,
 		sent_at = CASE WHEN r.clear THEN NULL WHEN r.renew THEN now() ELSE t.sent_at END
 		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, probe boolean, clear boolean, renew boolean)
 		WHERE t.id = r.id AND t.%s`, o.Table.Quoted(),
-		interval(outboxProbe), interval(outboxFirstRetry), interval(outboxLastRetry), interval(outboxLastResend), hasID(ids)), string(list))
+		interval(outboxProbe), interval(outboxFirstRetry),
+		interval(outboxLastRetry), interval(outboxLastResend),
+		hasID(ids))
+	return o.exec(ctx, statement, string(list))
 }
 
 func asciiOnly(r rune) rune {
@@ -188,11 +222,13 @@ func sqlState(err error) string {
 // explainError adds the required schema to errors about a missing table or column.
 func (o *postgres) explainError(err error) error {
 	switch sqlState(err) {
-	case "42P01":
-		return fmt.Errorf("%w %s: if it is in another schema, name that schema in %s; otherwise create it with %s",
+	case "42P01": // undefined_table
+		return fmt.Errorf(
+			"%w %s: if it is in another schema, name that schema in %s; otherwise create it with %s",
 			ErrNoTable, o.Table, o.TableSetting, o.Table.Schema())
-	case "42703":
-		return fmt.Errorf("the table %s %w (%w): it must have the columns of %s", o.Table, ErrNotOutbox, err, o.Table.Schema())
+	case "42703": // undefined_column
+		return fmt.Errorf("the table %s %w (%w): it must have the columns of %s",
+			o.Table, ErrNotOutbox, err, o.Table.Schema())
 	}
 	return err
 }

@@ -15,14 +15,20 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the relay's loop; doc.go has the argument for its correctness. Each step refreshes
+// the index of the table (index.go), chooses a batch (batch.go), claims its rows, sends them
+// (send.go), and records the results. A dialect has the SQL that differs between PostgreSQL
+// (postgres.go) and SQLite (sqlite.go).
+
 const (
-	// outboxBatch is the maximum number of rows in one batch. outboxCalls is the maximum number of
-	// concurrent enqueue requests.
+	// outboxBatch is the maximum number of rows in one batch.
 	outboxBatch = 500
+	// outboxCalls is the maximum number of concurrent enqueue requests.
 	outboxCalls = 64
 	// outboxChain is the maximum number of rows of one key in a batch. They are sent one after the
 	// other, while the next batch waits.
 	outboxChain = 64
+
 	// outboxMaxBackoff is the longest wait after an error.
 	outboxMaxBackoff = 30 * time.Second
 	// outboxResendWindow is how long after its first send a row with an unknown outcome may be sent
@@ -36,6 +42,7 @@ const (
 	// outboxLastResend replaces outboxLastRetry for a row that keeps its sent_at, because busy
 	// servers forget request IDs within an hour.
 	outboxLastResend = 5 * time.Minute
+
 	// outboxProbe is the time between requests to a queue that has no room.
 	outboxProbe = time.Second
 	// outboxGrace is how long a stopping relay continues its batch. The rows of an unfinished batch
@@ -75,22 +82,30 @@ type Relay struct {
 type dialect interface {
 	// check fails unless the table has the columns of its schema.
 	check(context.Context) error
+
 	// stopRetries limits the retries of rejected rows to those that are due now.
 	stopRetries(context.Context) error
+
 	// expressions returns the SQL with which the index reads rows.
 	expressions() expressions
+
 	// hasPosition returns an SQL condition for the rows at the positions, which the database looks up
 	// in its index.
 	hasPosition([]int64) string
+
 	// commitsLate reports whether a row can become visible after one with a higher position.
 	commitsLate() bool
+
 	// claim commits sent_at for the given rows and returns them by ID. It omits the rows that are
 	// gone, not due or locked by another relay.
 	claim(ctx context.Context, ids []string) (map[string]*outboxRow, error)
+
 	// hold keeps the claim while it runs work, which must not use the database.
 	hold(ctx context.Context, work func(context.Context)) error
+
 	// finish deletes the enqueued rows, updates the others, and ends the claim.
 	finish(ctx context.Context, enqueued []string, updates []update) error
+
 	// explainError adds the remedy to an error of a statement.
 	explainError(error) error
 }
@@ -104,7 +119,8 @@ type expressions struct {
 // sendable returns the condition for a row that may be claimed, given the condition for a retry
 // that is due. A relay that probes full queues ignores the backoff of their rows.
 func sendable(due string, probing bool) string {
-	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)", due, probing, refusedForRoom)
+	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)",
+		due, probing, refusedForRoom)
 }
 
 func (o *Relay) dialect() dialect {
@@ -136,16 +152,21 @@ func (o *Relay) Check(ctx context.Context) error {
 // Run relays rows until ctx is cancelled.
 func (o *Relay) Run(ctx context.Context) {
 	defer o.DB.Release(ctx)
+
+	// A batch may continue for outboxGrace after ctx is cancelled.
 	working, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(outboxGrace, abort) })()
+
 	o.Log.Info("waiting for tasks", "table", o.Table)
-	r, backoff := o.newRun(), o.PollInterval
+	run := o.newRun()
+	backoff := o.PollInterval
 	for {
-		done, idle, err := r.step(working)
+		done, idle, err := run.step(working)
 		if ctx.Err() != nil {
 			return
 		}
+
 		wait := backoff
 		if err != nil {
 			o.Log.Warn("cannot relay the outbox table; retrying", "error", err, "after", wait)
@@ -158,8 +179,9 @@ func (o *Relay) Run(ctx context.Context) {
 			if !idle {
 				continue
 			}
-			wait = r.idleFor(time.Now(), o.PollInterval)
+			wait = run.idleFor(time.Now(), o.PollInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -175,14 +197,17 @@ func (o *Relay) Once(ctx context.Context) (total Drained, err error) {
 	if err := o.DB.Connect(ctx); err != nil {
 		return total, err
 	}
-	r := o.newRun()
-	r.once = true
-	if err := r.table.stopRetries(ctx); err != nil {
+
+	run := o.newRun()
+	run.once = true
+	if err := run.table.stopRetries(ctx); err != nil {
 		return total, err
 	}
+
 	for {
-		done, idle, err := r.step(ctx)
-		total.Enqueued, total.Refused = total.Enqueued+done.Enqueued, total.Refused+done.Refused
+		done, idle, err := run.step(ctx)
+		total.Enqueued += done.Enqueued
+		total.Refused += done.Refused
 		if err != nil || idle {
 			return total, err
 		}
@@ -194,15 +219,18 @@ func (r *run) step(ctx context.Context) (done Drained, idle bool, err error) {
 	if err := r.relay.DB.Connect(ctx); err != nil {
 		return done, false, err
 	}
-	if err = r.refresh(ctx); err == nil {
+
+	err = r.refresh(ctx)
+	if err == nil {
 		r.relay.Monitor.publish(&r.index)
-		t := r.nextBatch(time.Now())
-		if len(t.chains) == 0 {
+		batch := r.nextBatch(time.Now())
+		if len(batch.chains) == 0 {
 			return done, !r.partial, nil
 		}
-		done, err = r.relayBatch(ctx, t)
-		r.reconsider(t.rows()...)
+		done, err = r.relayBatch(ctx, batch)
+		r.reconsider(batch.rows()...)
 	}
+
 	if err != nil {
 		r.relay.DB.Release(ctx)
 	}
@@ -210,50 +238,58 @@ func (r *run) step(ctx context.Context) (done Drained, idle bool, err error) {
 }
 
 // relayBatch claims and sends the rows, and records the results in the table and in the backlog.
-func (r *run) relayBatch(ctx context.Context, t *batch) (done Drained, err error) {
+func (r *run) relayBatch(ctx context.Context, batch *batch) (done Drained, err error) {
 	var ids []string
-	for _, e := range t.rows() {
-		ids = append(ids, e.id)
+	for _, entry := range batch.rows() {
+		ids = append(ids, entry.id)
 	}
 	claimed, err := r.table.claim(ctx, ids)
 	if err != nil {
 		return done, err
 	}
-	r.markEdited(t.rows(), claimed)
+	r.markEdited(batch.rows(), claimed)
+
 	var sendErr error
 	if len(claimed) > 0 {
-		if err = r.table.hold(ctx, func(ctx context.Context) { sendErr = r.relay.send(ctx, t.chains, claimed) }); err != nil {
+		send := func(ctx context.Context) { sendErr = r.relay.send(ctx, batch.chains, claimed) }
+		if err := r.table.hold(ctx, send); err != nil {
 			return done, err
 		}
-		enqueued, updates := t.results(claimed)
-		if err = r.table.finish(ctx, enqueued, updates); err != nil {
+
+		// The results are recorded even after sendErr, because some rows may have been enqueued.
+		enqueued, updates := batch.results(claimed)
+		if err := r.table.finish(ctx, enqueued, updates); err != nil {
 			return done, err
 		}
 		done = Drained{Enqueued: len(enqueued), Refused: r.warn(updates)}
 	}
+
 	if !r.once {
-		t.pace(claimed, time.Now())
+		batch.pace(claimed, time.Now())
 	}
-	return done, cmp.Or(sendErr, r.learn(ctx, t, claimed))
+	return done, cmp.Or(sendErr, r.learn(ctx, batch, claimed))
 }
 
 // learn updates the backlog after a batch. A row that could not be claimed is gone, has changed, or
 // is locked by another relay.
-func (r *run) learn(ctx context.Context, t *batch, claimed map[string]*outboxRow) error {
+func (r *run) learn(ctx context.Context, batch *batch, claimed map[string]*outboxRow) error {
 	var updated, missed []*entry
-	for _, e := range t.rows() {
-		switch row := claimed[e.id]; {
+	for _, entry := range batch.rows() {
+		switch row := claimed[entry.id]; {
 		case row == nil:
-			missed = append(missed, e)
+			missed = append(missed, entry)
 		case row.enqueued:
-			r.remove(e)
+			r.remove(entry)
 		default:
-			updated = append(updated, e)
+			updated = append(updated, entry)
 		}
 	}
-	if err := r.reload(ctx, updated, 0); err != nil {
+
+	if err := r.reload(ctx, updated, 0 /* sleep */); err != nil {
 		return err
 	}
+
+	// The missed rows sleep, so that the relay does not keep claiming rows that another has locked.
 	return r.reload(ctx, missed, min(r.relay.PollInterval, outboxProbe))
 }
 
@@ -264,9 +300,11 @@ func (r *run) warn(updates []update) int {
 	if len(rejected) == 0 {
 		return 0
 	}
+
 	first := slices.IndexFunc(rejected, func(u update) bool { return !u.Probe })
 	if first >= 0 || time.Since(r.warnedAt) >= time.Minute {
-		r.relay.Log.Warn("rejected rows remain in the table with their errors", "rows", len(rejected), "first", rejected[max(0, first)].Error)
+		r.relay.Log.Warn("rejected rows remain in the table with their errors",
+			"rows", len(rejected), "first", rejected[max(0, first)].Error)
 		r.warnedAt = time.Now()
 	}
 	return len(rejected)

@@ -18,14 +18,16 @@ import (
 )
 
 // holdsNothing ends the error of a row with a key that is retried although its rejection is
-// lasting. The table has no column for that.
+// lasting. The table has no column for that distinction.
 const holdsNothing = "; later rows with its key do not wait for it"
 
 // refusedForRoom is the SQL condition for the servers' messages with the reasons queue_full,
 // draining and quota_exceeded. The table has no column for the reason. A row with another wording
 // is retried at its retry_at.
-const refusedForRoom = `(error LIKE 'queue "%" is full: %' OR error LIKE 'queue "%" has too little free capacity: %' ` +
-	`OR error LIKE 'queue "%" is being drained: %' OR error LIKE 'quota "%" has % of at most %')`
+const refusedForRoom = `(error LIKE 'queue "%" is full: %' ` +
+	`OR error LIKE 'queue "%" has too little free capacity: %' ` +
+	`OR error LIKE 'queue "%" is being drained: %' ` +
+	`OR error LIKE 'quota "%" has % of at most %')`
 
 // neverFits is part of such a message if the payload alone exceeds the queue's max_bytes.
 const neverFits = " bytes can never fit: "
@@ -50,19 +52,22 @@ type outboxRow struct {
 // set sent_at. forgotten means that sent_at is older than outboxResendWindow.
 func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 	unix, err := strconv.ParseFloat(sentAt, 64)
-	l := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}
+	row := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}
 	if forgotten || err != nil {
-		l.markUnknown()
+		row.markUnknown()
 	}
-	return l
+	return row
 }
 
 // markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an
 // earlier request for it. An operator who clears the error has resolved the doubt.
 func (l *outboxRow) markUnknown() {
-	l.retry, l.inDoubt = false, false
-	l.refusal = fmt.Sprintf("the outcome of the enqueue at %s is unknown: check whether the task exists, then delete this row, "+
-		"or set its error to NULL to enqueue it", l.sentAt.UTC().Format(time.RFC3339))
+	l.retry = false
+	l.inDoubt = false
+	l.refusal = fmt.Sprintf(
+		"the outcome of the enqueue at %s is unknown: check whether the task exists, "+
+			"then delete this row, or set its error to NULL to enqueue it",
+		l.sentAt.UTC().Format(time.RFC3339))
 }
 
 // waitFor records that the row is not sent because of an earlier row. If that row has no task, no
@@ -86,72 +91,107 @@ type update struct {
 // update returns the row's update, without the NUL characters that databases cannot store.
 func (l *outboxRow) update() update {
 	why := strings.ReplaceAll(l.refusal, "\x00", "")
-	return update{ID: l.id, Error: why, Again: l.retry, Probe: l.noRoom, Clear: !l.inDoubt, Renew: l.notApplied, Claim: l.claim}
+	return update{
+		ID:    l.id,
+		Error: why,
+		Again: l.retry,
+		Probe: l.noRoom,
+		Clear: !l.inDoubt,
+		Renew: l.notApplied,
+		Claim: l.claim,
+	}
 }
 
 // send enqueues the row's task. It returns an error only if the failure affects all rows. A failure
 // that is specific to this row is recorded in l.refusal.
 func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
-	t, err := taskfile.Parse([]byte(l.task))
+	newTask, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
 		l.refuse(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
 		return nil //nolint:nilerr // the error concerns only this row
 	}
-	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: "outbox/" + l.id}
+
+	req := &rowlockv1.EnqueueRequest{
+		Tasks:     []*rowlockv1.NewTask{newTask},
+		RequestId: "outbox/" + l.id,
+	}
 	if l.inDoubt {
 		req.FirstSentAt = timestamppb.New(l.sentAt)
 	}
 	resp, err := tasks.Enqueue(ctx, req)
-	if err == nil {
-		s := resp.GetResults()[0].GetError()
-		l.enqueued = s.GetCode() == 0
-		if !l.enqueued {
-			l.refuse(t, &client.Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: s.GetMessage()})
-			l.notApplied = true // If an earlier request had succeeded, the servers would have replayed its response.
-		}
-		return nil
+	if err != nil {
+		return l.recordFailure(newTask, err)
 	}
-	e, answered := errors.AsType[*client.Error](err)
-	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
-	if answered && (e.Reason == "no_memory" || e.Reason == "quota_exceeded") {
-		l.notApplied = true // The servers exempt the retry of an applied request from these limits.
-	}
-	switch {
-	case !answered || affectsAllRows(e):
-		return err
-	case e.Reason == "request_forgotten":
-		l.markUnknown()
-	default:
-		l.refuse(t, e)
+
+	result := resp.GetResults()[0].GetError()
+	l.enqueued = result.GetCode() == 0
+	if !l.enqueued {
+		l.refuse(newTask, &client.Error{
+			Code:    codes.Code(result.GetCode()),
+			Reason:  result.GetReason(),
+			Message: result.GetMessage(),
+		})
+		// If an earlier request had succeeded, the servers would have replayed its response.
+		l.notApplied = true
 	}
 	return nil
 }
 
-// refuse records why the task t was not enqueued. A unique key conflict is not retried
-// automatically, because the key is meant to prevent a second task.
-func (l *outboxRow) refuse(t *rowlockv1.NewTask, e *client.Error) {
-	l.refusal, l.retry = cmp.Or(e.Message, e.Code.String()), e.Code != codes.AlreadyExists
-	l.noRoom = e.Reason == "queue_full" || e.Reason == "draining" || e.Reason == "quota_exceeded"
-	switch e.Code {
-	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange, codes.FailedPrecondition:
-		l.notApplied, l.holdsKeys = true, e.Reason == "draining" // An earlier request would have failed too, or been replayed.
+// recordFailure records what a failed request shows about the row. It returns err only if the
+// failure affects all rows.
+func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
+	failure, answered := errors.AsType[*client.Error](err)
+	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
+	if answered && (failure.Reason == "no_memory" || failure.Reason == "quota_exceeded") {
+		l.notApplied = true // The servers exempt the retry of an applied request from these limits.
+	}
+
+	switch {
+	case !answered || affectsAllRows(failure):
+		return err
+	case failure.Reason == "request_forgotten":
+		l.markUnknown()
+	default:
+		l.refuse(newTask, failure)
+	}
+	return nil
+}
+
+// refuse records why the row's task was not enqueued. newTask is nil if it could not be parsed.
+func (l *outboxRow) refuse(newTask *rowlockv1.NewTask, failure *client.Error) {
+	l.refusal = cmp.Or(failure.Message, failure.Code.String())
+	l.noRoom = failure.Reason == "queue_full" || failure.Reason == "draining" ||
+		failure.Reason == "quota_exceeded"
+
+	// A unique key conflict is not retried automatically, because the key is meant to prevent a
+	// second task.
+	l.retry = failure.Code != codes.AlreadyExists
+
+	switch failure.Code {
+	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists,
+		codes.OutOfRange, codes.FailedPrecondition:
+		l.notApplied = true // an earlier request would have failed too, or been replayed
+		l.holdsKeys = failure.Reason == "draining"
 	default:
 		l.holdsKeys = true
 	}
-	if l.retry && !l.holdsKeys && t.GetSingletonKey()+t.GetUniqueKey() != "" {
+
+	hasKey := newTask.GetSingletonKey()+newTask.GetUniqueKey() != ""
+	if l.retry && !l.holdsKeys && hasKey {
 		l.refusal += holdsNothing
 	}
 }
 
 // affectsAllRows reports whether any other row would currently fail with the same error.
-func affectsAllRows(e *client.Error) bool {
-	switch e.Code {
+func affectsAllRows(failure *client.Error) bool {
+	switch failure.Code {
 	case codes.Unavailable:
-		return e.Reason != "feature_level" // This task uses a field that not all members support yet.
+		// With feature_level, only this task fails: it uses a field that not all members support yet.
+		return failure.Reason != "feature_level"
 	case codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Unauthenticated:
 		return true
 	case codes.ResourceExhausted:
-		return e.RetryAfter > 0
+		return failure.RetryAfter > 0
 	}
 	return false
 }
