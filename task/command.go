@@ -1,7 +1,7 @@
 package task
 
 // This file declares the Command interface and the basic commands, for tasks, sessions, queues and
-// the cluster. Other subjects declare their own, such as hold_command.go. encode.go has the
+// the cluster. Other subjects declare their own, such as hold_command.go. command_encode.go has the
 // encodings, and apply.go applies the commands of a log entry.
 //
 // Each command returns a Result. Items and codes in the comments below refer to that result.

@@ -247,7 +247,7 @@ const (
 	// LevelEnqueueDigest: an Enqueue can have a Digest.
 	LevelEnqueueDigest = level9
 	// LevelClockIDs: a new leader raises the counters of IDs and tokens to a value from its clock;
-	// see counters.go. It introduces AdvanceCounters.Least.
+	// see id_counters.go. It introduces AdvanceCounters.Least.
 	LevelClockIDs = level9
 	// LevelHolds enables holds and the limits of individual fair keys.
 	LevelHolds uint32 = protocol.LevelHolds
@@ -363,7 +363,7 @@ const (
 	// levelCost introduces NewTask.Cost. A rate's debt is forgiven only when that rate changes.
 	levelCost uint32 = protocol.LevelCost
 	// levelKeepDependencies introduces the option KeepDependencies of retries; see
-	// retry_dependencies.go.
+	// dependency_retry.go.
 	levelKeepDependencies uint32 = protocol.LevelRetryGuards
 	// levelLeaseExpires: a lease expires a task whose TTL has passed, instead of starting it.
 	levelLeaseExpires = level12

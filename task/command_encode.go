@@ -1,7 +1,7 @@
 package task
 
 // This file encodes the core commands for the Raft log. Most of them are declared and documented in
-// command.go. entry.go frames the encoded commands, and encode_task.go encodes the tasks in them.
+// command.go. entry.go frames the encoded commands, and new_task_encode.go encodes the tasks in them.
 //
 // Each command has a pair of methods: encode appends its fields, and decode reads them in the same
 // order. They use the primitives of wire.go:

@@ -7,7 +7,7 @@ import "slices"
 //
 // Released encodings never change, so the fields that a later feature level (level.go) added to an
 // entry follow the whole list, in a section that is named after the level. Each section has a row
-// for every entry, and a presence bit in the task (encode_task.go):
+// for every entry, and a presence bit in the task (new_task_encode.go):
 //
 //	section       level  contents
 //	entries       5      the count, and each entry's name, state, value and times
