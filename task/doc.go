@@ -12,30 +12,9 @@
 // The package does no persistence. Freeze, Capture and Committed expose changes as a Checkpoint,
 // and a Loader rebuilds a machine from stored records.
 //
-// # Subjects
-//
-// A subject's files start with its name. A larger subject has its commands in *_command.go, its
-// persistent form in *_record.go and its read API in *_view.go.
-//
-//   - The lifecycle of a task: it is enqueued, leased and finished, a tick fires its timers, an
-//     operator may change it, and it ends in the history or as a dead letter, which may create a
-//     failure task. One function changes a task's state, by the transition table.
-//   - Dispatch order: the ready tree orders pending tasks by priority, fair key and age. Singleton
-//     and sticky keys, rate limits, holds, breakers and the limits of single keys decide which of
-//     them a lease may take. A queue can share time among its fair keys, and put begun work first.
-//   - Queues and their settings, and the sessions of workers: which queues they serve, when they
-//     expire, and how lost leases and worker deaths isolate a task.
-//   - Deduplication: unique keys, and the responses that are recorded for producers and request IDs.
-//   - Groups of tasks: dependencies and parents, workflows, and batches with their callbacks.
-//   - Durable steps: a task's journal, with its waits, children, signals, races, failures and retries.
-//   - Schedules: firing ticks, the overlap policies, the ledger of ticks and the outcomes of runs.
-//   - Changes to many tasks: bulk operations, sweeps for purges and cancellations, imports and
-//     restores.
-//   - Limits: quotas and their meter, the shares of teams, the memory footprint and the eviction of
-//     finished work.
-//   - Documents, such as tokens and alerts, and the audit log.
-//   - Observation, which does not affect the state: events, tallies of activity and search.
-//   - Time: the state time never decreases, except in a rewind, which corrects the stored times.
+// README.md lists the files by subject. Two rules hold across subjects: one function changes a
+// task's state, by the transition table, and the state time never decreases, except in a rewind,
+// which corrects the stored times.
 //
 // # A task in memory
 //
