@@ -2,25 +2,38 @@
 
 `ROWLOCK_PAYLOAD_KEYS` names a file written by `rowlock key create`. Encryption requires the cryptography package, which is
 imported only when there are keys.
+
+The first key in the file encrypts. Encrypted data names its key, so the other keys still decrypt older data after a rotation.
+All SDKs use the same format, with these sizes in bytes:
+
+    mark (8) | version (1) | key ID (8) | nonce (24) | XChaCha20-Poly1305 ciphertext | tag (16)
+
+The first three fields are the header. The tag also authenticates the header and the subject, so data cannot be decrypted under
+another subject, such as the result of another task.
 """
 
 from __future__ import annotations
 
 import os
-import struct
 import time
 from base64 import urlsafe_b64decode
+from contextlib import suppress
 from typing import Any, Protocol
 
-from rowlock import _fork, _text
+from rowlock import _fork, _text, _xchacha
 from rowlock.errors import InvalidError, Permanent, RowlockError
 
 _MARK = b"\xf5rowlock"
+_ENCRYPTED = _MARK + b"\x01"  # starts data in the format above
 _REFERENCE = _MARK + b"\x02"  # starts a reference to a value that is stored elsewhere
-_HEADER = len(_MARK) + 1 + 8
-_OVERHEAD = _HEADER + 24 + 16
-_WORD = "rowlock-payload-key-"
-_LOOK = 10.0  # seconds between checks of the file
+
+_KEY_ID_SIZE = 8
+_HEADER_SIZE = len(_ENCRYPTED) + _KEY_ID_SIZE
+_CIPHERTEXT_START = _HEADER_SIZE + _xchacha.NONCE_SIZE
+_OVERHEAD = _CIPHERTEXT_START + _xchacha.TAG_SIZE
+
+_SECRET_PREFIX = "rowlock-payload-key-"
+_RELOAD_INTERVAL = 10.0  # seconds between checks of the file
 
 
 class Codec(Protocol):
@@ -68,104 +81,103 @@ class Keyring:
 
     def __init__(self, path: str = "") -> None:
         self.path = path
-        self._keys: dict[bytes, Any] = {}
-        self._stamp: tuple[int, int] | None = None
-        self._looked = 0.0
-        self._lock = _fork.Lock()
+        self._lock = _fork.Lock()  # guards the fields below
+        self._keys: dict[bytes, bytes] = {}  # the secrets by key ID, in the order of the file
+        self._file_version: tuple[int, int] | None = None  # the modification time and size of the file that they came from
+        self._checked_at = 0.0
         if path:
-            self._read()
-
-    def _read(self) -> None:
-        try:
-            found = os.stat(self.path)
-            stamp = (found.st_mtime_ns, found.st_size)
-            if stamp == self._stamp:
-                return
-            with open(self.path, encoding="utf-8-sig") as f:
-                lines = [line.split() for line in f if line.strip() and not line.startswith("#")]
-            keys = dict(_parse(fields) for fields in lines)
-        except (OSError, ValueError) as e:
-            raise InvalidError(f"the payload keys in {self.path} can't be used: {e}") from None
-        if not keys:
-            raise InvalidError(f"{self.path} has no payload key: create one with 'rowlock key create'")
-        self._keys, self._stamp = keys, stamp
-
-    def _fresh(self) -> dict[bytes, Any]:
-        with self._lock:
-            if self.path and time.monotonic() - self._looked > _LOOK:
-                self._looked = time.monotonic()
-                try:
-                    self._read()
-                except InvalidError:
-                    pass  # the file is partly written: keep the previous keys
-            return self._keys
+            self._load()
 
     def encode(self, subject: str, data: bytes) -> bytes:
         """Encrypt with the first key."""
-        for ident, secret in self._fresh().items():
-            header, nonce = _MARK + b"\x01" + ident, os.urandom(24)
-            return header + nonce + _cipher(secret, nonce).encrypt(b"\0\0\0\0" + nonce[16:], data, header + subject.encode())  # type: ignore[no-any-return]
-        return data
+        keys = self._current_keys()
+        if not keys:
+            return data
+
+        key_id, secret = next(iter(keys.items()))
+        header = _ENCRYPTED + key_id
+        nonce = os.urandom(_xchacha.NONCE_SIZE)
+        return header + nonce + _xchacha.encrypt(secret, nonce, data, header + subject.encode())
 
     def decode(self, subject: str, data: bytes) -> bytes:
         """Decrypt with the key that the data names."""
         if not data.startswith(_MARK):
             return data
-        if data.startswith(_REFERENCE):
-            text = "the value is stored elsewhere, and this program lacks the codec that reads it"
-            raise _StoredElsewhereError(f"{text}: see {_text.LARGE_VALUES}")
-        header, nonce, rest = data[:_HEADER], data[_HEADER : _HEADER + 24], data[_HEADER + 24 :]
-        if len(data) < _OVERHEAD:
-            raise Permanent("the encrypted data is truncated")
-        if header[len(_MARK)] != 1:
-            raise UnreadableError("the data was encrypted by a later version: update this program")
-        secret = self._fresh().get(header[-8:])
+        _check_format(data)
+
+        header = data[:_HEADER_SIZE]
+        nonce = data[_HEADER_SIZE:_CIPHERTEXT_START]
+        ciphertext = data[_CIPHERTEXT_START:]
+
+        key_id = header[-_KEY_ID_SIZE:]
+        secret = self._current_keys().get(key_id)
         if secret is None:
-            raise MissingKeyError(header[-8:].hex())
+            raise MissingKeyError(key_id.hex())
+
         try:
-            return _cipher(secret, nonce).decrypt(b"\0\0\0\0" + nonce[16:], rest, header + subject.encode())  # type: ignore[no-any-return]
-        except InvalidError as e:
-            raise _NoCipherError(str(e)) from None
+            return _xchacha.decrypt(secret, nonce, ciphertext, header + subject.encode())
+        except InvalidError as error:
+            raise _NoCipherError(str(error)) from None
         except Exception:
             raise Permanent("decryption failed: the data was changed, or belongs to another task or kind") from None
+
+    def _current_keys(self) -> dict[bytes, bytes]:
+        """Return the keys, after checking the file for changes if that is due."""
+        with self._lock:
+            if self.path and time.monotonic() - self._checked_at > _RELOAD_INTERVAL:
+                self._checked_at = time.monotonic()
+                with suppress(InvalidError):  # the file may be partly written, so the previous keys stay
+                    self._load()
+            return self._keys
+
+    def _load(self) -> None:
+        """Read the file if it has changed. If it cannot be used, raise `InvalidError` and change nothing."""
+        try:
+            status = os.stat(self.path)
+            version = (status.st_mtime_ns, status.st_size)
+            if version == self._file_version:
+                return
+            keys = _read_keys(self.path)
+        except (OSError, ValueError) as error:
+            raise InvalidError(f"the payload keys in {self.path} can't be used: {error}") from None
+        if not keys:
+            raise InvalidError(f"{self.path} has no payload key: create one with 'rowlock key create'")
+
+        self._keys = keys
+        self._file_version = version
 
 
 def header_of(data: bytes) -> bytes:
     """Return the start of encrypted data, which names its key. It is empty for other data."""
-    return data[:_HEADER] if data.startswith(_MARK) else b""
+    return data[:_HEADER_SIZE] if data.startswith(_MARK) else b""
 
 
-def _parse(fields: list[str]) -> tuple[bytes, bytes]:
-    if len(fields) != 3 or not fields[2].startswith(_WORD):
+def _check_format(data: bytes) -> None:
+    """Raise an error unless data that starts with the mark is in the format that `Keyring` decrypts."""
+    if data.startswith(_REFERENCE):
+        text = "the value is stored elsewhere, and this program lacks the codec that reads it"
+        raise _StoredElsewhereError(f"{text}: see {_text.LARGE_VALUES}")
+    if len(data) < _OVERHEAD:
+        raise Permanent("the encrypted data is truncated")
+    if not data.startswith(_ENCRYPTED):
+        raise UnreadableError("the data was encrypted by a later version: update this program")
+
+
+def _read_keys(path: str) -> dict[bytes, bytes]:
+    """Return the secrets in a file by key ID."""
+    with open(path, encoding="utf-8-sig") as file:  # an editor may have added a byte order mark
+        lines = [line for line in file if line.strip() and not line.startswith("#")]
+    return dict(_parse_key(line) for line in lines)
+
+
+def _parse_key(line: str) -> tuple[bytes, bytes]:
+    """Return the ID and the secret of a key, which are the first and the last of the three fields in its line."""
+    fields = line.split()
+    if len(fields) != 3 or not fields[2].startswith(_SECRET_PREFIX):
         raise ValueError("expected keys in the format of 'rowlock key'")
-    secret = urlsafe_b64decode(fields[2].removeprefix(_WORD) + "=")
-    if len(secret) != 32:
-        raise ValueError(f"key {fields[0]} is incomplete: copy the line again from its source")
-    return bytes.fromhex(fields[0]), secret
 
-
-def _cipher(secret: bytes, nonce: bytes) -> Any:
-    """Return an XChaCha20-Poly1305 cipher: ChaCha20-Poly1305 with a key that HChaCha20 derives from the nonce's prefix."""
-    try:
-        from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-    except ImportError:
-        raise InvalidError("payload keys require the cryptography package: pip install cryptography") from None
-    return ChaCha20Poly1305(_hchacha20(secret, nonce[:16]))
-
-
-def _hchacha20(key: bytes, nonce: bytes) -> bytes:
-    # draft-irtf-cfrg-xchacha-03, section 2.2
-    s = list(struct.unpack("<16I", b"expand 32-byte k" + key + nonce))
-
-    def quarter(a: int, b: int, c: int, d: int) -> None:
-        for x, y, z, turn in ((a, b, d, 16), (c, d, b, 12), (a, b, d, 8), (c, d, b, 7)):
-            s[x] = (s[x] + s[y]) & 0xFFFFFFFF
-            mixed = s[z] ^ s[x]
-            s[z] = (mixed << turn | mixed >> (32 - turn)) & 0xFFFFFFFF
-
-    for _ in range(10):
-        for i in range(4):
-            quarter(i, i + 4, i + 8, i + 12)
-        for i in range(4):
-            quarter(i, 4 + (i + 1) % 4, 8 + (i + 2) % 4, 12 + (i + 3) % 4)
-    return struct.pack("<8I", *s[:4], *s[12:])
+    key_id, _, encoded = fields
+    secret = urlsafe_b64decode(encoded.removeprefix(_SECRET_PREFIX) + "=")  # the file omits the padding
+    if len(secret) != _xchacha.KEY_SIZE:
+        raise ValueError(f"key {key_id} is incomplete: copy the line again from its source")
+    return bytes.fromhex(key_id), secret

@@ -10,14 +10,15 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "rowlock"
 
 LAYERS = {
-    "values": """_default_executor _fork _options _patchable _switches _text _threads _validation _values* _version errors keyring
-        options records""",
+    "values": """_default_executor _fork _options _patchable _switches _text _threads _validation _values* _version _xchacha errors
+        keyring options records""",
     "transport": "_aio _api _changes _config _failures _http _lease _member _plan _producer _retry _wire",
     "attempt": "_control _django* _hooks _interrupt _steps* _trace hooks logs running",
     "client": "_stream_reader batches client operations outbox queues schedules watch workflows",
-    "tasks": "_attempt _combiner _handlers _kinds combining discovery failure_handlers outcome periodic steps tasks",
-    "worker": """_channel _dispatcher _exchange _health _heartbeat_process _in_process _launch _loop _output _pace _pool _runner
-        _running_steps _session _signals _stream_sender _subprocesses _supervisor _template worker""",
+    "tasks": """_attempt _combiner _declaration _handlers _kind_warnings _kinds combining discovery failure_handlers outcome
+        periodic steps tasks""",
+    "worker": """_channel _dispatcher _exchange _failure_log _health _heartbeat_process _hosting _in_process _launch _loop _output
+        _pace _pool _runner _running_steps _session _signals _stream_sender _subprocesses _supervisor _template worker""",
     "testing": "_dev_server _eager _handler_errors _memory* _test_client testing",
     "entry points": "__init__ __main__ _app _child django* pytest_plugin sentry testserver",
 }
