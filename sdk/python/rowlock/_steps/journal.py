@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import threading
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
@@ -21,10 +20,10 @@ from rowlock._steps.branches import in_step
 from rowlock._steps.checkpoints import HeldSave
 from rowlock._steps.drivers import Operation
 from rowlock._steps.failures import Failures, JournalChanged
+from rowlock._steps.limits import Limits
 from rowlock._steps.replay import Order, Replay
 from rowlock._steps.state import JournalState, Key
 from rowlock._steps.store import Store
-from rowlock._steps.timeouts import Limit
 from rowlock._steps.waiting import Waits
 from rowlock._values import DROPPED, stored
 from rowlock.keyring import UnreadableError
@@ -59,6 +58,13 @@ def current_journal() -> Journal:
     return cast("Journal", state.journal)
 
 
+def blocking_journal(journal: Journal | None = None) -> Journal:
+    """Return the journal for a blocking call."""
+    if asyncio._get_running_loop() is not None:
+        raise errors.Permanent("this call would block the event loop: use its async form, such as arun, asleep or await_signal")
+    return journal or current_journal()
+
+
 def journal_of(running: RunningTask) -> Journal | None:
     """Return the journal of an attempt that has used steps."""
     return cast("Journal | None", control(running).journal)
@@ -77,7 +83,7 @@ class Journal(JournalState):
         super().__init__(running, store)
         lease = self.control.lease
         self.failures, self.order = Failures(self), Order(self, lambda until: self.waits.refresh(until))
-        self.replay, self.limits = Replay(self, self.order, {}), Limits(self)
+        self.replay, self.limits = Replay(self, self.order, {}), Limits(self, self.failures)
         self.waits: Waits = Waits(self, self.order, self.failures)
         self.cancel_requested = bool(lease.get("cancel_requested"))
         self.pause: float = lease.get("pause_seconds") or 0.0
@@ -551,50 +557,3 @@ class Journal(JournalState):
         if known.get("number", 0) <= entry["number"]:
             self.entries[key] = entry
         return entry
-
-
-class Limits:
-    """Those of the functions that one attempt is running. The journal's lock guards it."""
-
-    def __init__(self, journal: Journal) -> None:
-        self._journal = journal
-        self.running: set[Limit] = set()
-        self.timer: threading.Timer | None = None
-
-    def may_cancel(self) -> bool:
-        """Report whether a cancellation may stop running steps. It may not during a shield, or after a failed `steps.step`."""
-        journal = self._journal
-        with journal.lock:
-            return journal.level >= 7 and not journal.shields and not any(f.deprecated for f in journal.failures.seen.values())
-
-    def cancel(self) -> None:
-        """Stop the functions for a cancellation."""
-        journal = self._journal
-        if not self.may_cancel():
-            return
-        protected = any(f.key[0] != "step" for f in journal.failures.seen.values())
-        for limit in self.running:
-            if not limit.cancelled and not (limit.deprecated and protected):
-                limit.cancelled = True
-                limit.on_cancel()
-        journal.control.wake()
-
-    def watch(self, seconds: float) -> None:
-        """Call `give_up` of the running functions after a time. They share a timer, because the task's timeout limits them all."""
-        with self._journal.lock:
-            if self.timer is None:
-                self.timer = threading.Timer(seconds, self._expire)
-                self.timer.name, self.timer.daemon = "rowlock-step-timeout", True
-                self.timer.start()
-
-    def _expire(self) -> None:
-        with self._journal.lock:
-            self.timer, blocked = None, [(limit, limit.give_up) for limit in self.running if limit.give_up]
-            for limit, _ in blocked:
-                limit.abandoned_by = threading.current_thread()
-        for limit, give_up in blocked:
-            log.warning("%s and still blocks its thread, so the task gives up its lease", error := limit.timeout())
-            try:
-                give_up(error)
-            except Exception as e:  # the task's own timeout follows
-                log.warning("cannot record that %s: %s", error, e)

@@ -19,6 +19,7 @@ from contextvars import Context
 from typing import Any
 
 _POOL = "concurrent.futures.thread"
+_STEP_CALLS = ("rowlock.steps", "rowlock._steps.cursor", "rowlock._steps.handles")  # the modules with calls that a handler awaits
 _ASYNC_JOINS = {
     ("asyncio.tasks", "_wait"), ("asyncio.tasks", "wait_for"), ("asyncio.taskgroups", "__aexit__"),
     ("asyncio.taskgroups", "_aexit"), ("asyncio.tasks", "_wait_for_one"), ("anyio._backends._asyncio", "__aexit__"),
@@ -68,7 +69,7 @@ def task_joins(task: asyncio.Task[Any], waits: Callable[[Context], bool]) -> boo
 def gather_of(task: Any) -> object:
     """Identify the `gather` that created a task for a call of `rowlock.steps`. The handler cannot see when such a task succeeds."""
     with suppress(AttributeError, TypeError, ValueError):
-        if not task._log_destroy_pending and _place(task.get_coro().cr_frame)[0] == "rowlock.steps":  # noqa: SLF001
+        if not task._log_destroy_pending and _place(task.get_coro().cr_frame)[0] in _STEP_CALLS:  # noqa: SLF001
             [(callback, _)] = task._callbacks  # noqa: SLF001
             return callback
     return None

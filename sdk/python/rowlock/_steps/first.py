@@ -1,0 +1,96 @@
+"""Decides which of several handles was ready first. A race that has steps is in `races`."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from rowlock import errors, records
+from rowlock._http import Message
+from rowlock._steps import execution, races
+from rowlock._steps.drivers import Operation
+from rowlock._steps.handles import (
+    Handle,
+    entries_of,
+    is_cancelled,
+    pending_entries,
+    slot_of,
+    steps_of,
+)
+from rowlock._steps.journal import Journal
+from rowlock._steps.replay import NEVER, stamp
+
+H = TypeVar("H", bound="Handle[Any]")
+
+
+def first_ready(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
+    """Return the handle that was ready first, and record that choice."""
+    if not handles:
+        raise errors.Permanent(f"first({name!r}) needs at least one handle")
+    if steps := steps_of(handles):
+        return _winner(
+            name, handles, (yield from races.StepRace(journal, name, steps, partial(entries_of, handles), keep).winner())
+        )
+    while True:
+        with journal.operation():
+            journal.running.check()
+            yield from journal.prepare(f"first({name!r})")
+            kind, pending = "step", pending_entries(handles)
+            if (kind, name) in journal.entries or (journal.level < 6 and ("race", name) not in journal.entries):
+                if winner := (yield from _first_as_step(journal, name, handles, keep)):
+                    return winner
+            elif (race := (yield from _race(journal, name, handles, keep)))["state"] == "done":
+                winner = _winner(name, handles, json.loads(b64decode(race["value"])))
+                pending_entries(handles)
+                deadline = min(stamp(slot_of(h).entry, "deadline") or NEVER for h in handles)
+                yield from journal.order.deliver([race], None, deadline)
+                return winner
+            else:
+                kind, pending = "race", [race]
+        yield from journal.waits.wait(pending, True, pending_entries(handles))
+        journal.release(kind, name)
+
+
+def _race(journal: Journal, name: str, handles: Sequence[Handle[Any]], keep: bool) -> Operation[Message]:
+    """Return the entry of a race, which the server decides."""
+    if (race := journal.claim("race", name)) is None:
+        _check_candidates(name, handles)
+        yield from journal.begin()
+        numbers = list(dict.fromkeys(slot_of(h).entry["number"] for h in handles))
+        race = yield from journal.write_result({"kind": "race", "name": name, "candidates": numbers, "keep": keep})
+    if race.get("interrupted"):
+        yield from journal.interruption(race)
+    if race["state"] == "cancelled":
+        raise races.all_cancelled(name)
+    return race
+
+
+def _first_as_step(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H | None]:
+    """Decide a race without the server, as feature level 5 requires."""
+    if (entry := journal.claim("step", name)) is not None and entry["state"] == "done":
+        return _winner(name, handles, (yield from journal.order.deliver([entry], journal.value(entry, Any))))
+    _check_candidates(name, handles)
+    if not (ready := [h for h in handles if slot_of(h).entry["state"] != "pending" and not is_cancelled(h)]):
+        return None
+    winner = min(ready, key=lambda h: records.read_time(slot_of(h).entry["finished_at"]))
+    data = journal.encode("step", name, {"kind": winner.kind, "name": winner.name}, Any)
+    # The losers stay pending in this attempt, because one may finish just before it is cancelled.
+    cancel = [] if keep else [entry["number"] for entry in pending_entries(handles)]
+    return _winner(name, handles, (yield from execution.record(journal, name, data, Any, cancel=cancel)))
+
+
+def _check_candidates(name: str, handles: Sequence[Handle[Any]]) -> None:
+    if not any(not is_cancelled(h) for h in handles):
+        raise races.all_cancelled(name)
+
+
+def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
+    for handle in handles:
+        if recorded == {"kind": handle.kind, "name": handle.name}:
+            # The handler may need no more than to know that it arrived.
+            slot_of(handle).journal.given.add(slot_of(handle).entry["number"])
+            return handle
+    raise errors.Permanent(f"the recorded winner of first({name!r}) is not among its handles: retry the task from that step")

@@ -1,0 +1,60 @@
+"""Stops the running functions of an attempt's steps, for a graceful cancellation or before the task times out."""
+
+from __future__ import annotations
+
+import logging
+import threading
+
+from rowlock._steps.failures import Failures
+from rowlock._steps.state import JournalState
+from rowlock._steps.timeouts import Limit
+
+log = logging.getLogger("rowlock.worker")
+
+
+class Limits:
+    """The limits of the functions that one attempt is running. The journal's lock guards it."""
+
+    def __init__(self, journal: JournalState, failures: Failures) -> None:
+        self._journal = journal
+        self._failures = failures
+        self.running: set[Limit] = set()
+        self.timer: threading.Timer | None = None
+
+    def may_cancel(self) -> bool:
+        """Report whether a cancellation may stop running steps. It may not during a shield, or after a failed `steps.step`."""
+        journal = self._journal
+        with journal.lock:
+            return journal.level >= 7 and not journal.shields and not any(f.deprecated for f in self._failures.seen.values())
+
+    def cancel(self) -> None:
+        """Stop the functions for a cancellation."""
+        journal = self._journal
+        if not self.may_cancel():
+            return
+        protected = any(f.key[0] != "step" for f in self._failures.seen.values())
+        for limit in self.running:
+            if not limit.cancelled and not (limit.deprecated and protected):
+                limit.cancelled = True
+                limit.on_cancel()
+        journal.control.wake()
+
+    def watch(self, seconds: float) -> None:
+        """Call `give_up` of the running functions after a time. They share a timer, because the task's timeout limits them all."""
+        with self._journal.lock:
+            if self.timer is None:
+                self.timer = threading.Timer(seconds, self._expire)
+                self.timer.name, self.timer.daemon = "rowlock-step-timeout", True
+                self.timer.start()
+
+    def _expire(self) -> None:
+        with self._journal.lock:
+            self.timer, blocked = None, [(limit, limit.give_up) for limit in self.running if limit.give_up]
+            for limit, _ in blocked:
+                limit.abandoned_by = threading.current_thread()
+        for limit, give_up in blocked:
+            log.warning("%s and still blocks its thread, so the task gives up its lease", error := limit.timeout())
+            try:
+                give_up(error)
+            except Exception as e:  # the task's own timeout follows
+                log.warning("cannot record that %s: %s", error, e)
