@@ -7,6 +7,7 @@ import concurrent.futures
 import sys
 import threading
 import traceback
+from base64 import b64decode
 from collections.abc import Coroutine, Sequence
 from contextlib import ExitStack, suppress
 from contextvars import Context, copy_context
@@ -27,6 +28,19 @@ from rowlock.tasks import Task
 
 STOP_TIMEOUT = 1.0  # seconds from the timeout until the handler is interrupted: a worker's default
 POLL_INTERVAL = 0.1
+
+
+def read_task(message: Message) -> RunningTask:
+    """Convert a leased task of the API. The common case avoids `records.read`, which costs as much as the rest of an attempt."""
+    get = message.get
+    if related := get("related"):
+        return records.read(RunningTask, {"priority": 0, **message, **related})
+    return RunningTask(
+        message["id"], get("queue", ""), get("kind", ""), b64decode(get("payload") or ""), int(message["token"]),
+        get("attempt", 1), get("max_attempts", 0), get("priority", 0), float(get("timeout_seconds") or 0),
+        records.read_time(at) if (at := get("enqueued_at")) else None,
+        get("labels") or {}, get("trace_context", ""), get("fair_key", ""), get("worker_deaths", 0),
+    )  # fmt: skip
 
 
 def encode_result(running: RunningTask, codec: Codec, end: Outcome) -> Outcome:

@@ -15,9 +15,11 @@ from functools import partial
 from rowlock import _app, _interrupt, _launch, _template, errors
 from rowlock._api import transport_of
 from rowlock._channel import Channel
+from rowlock._failure_log import report_failure
+from rowlock._hosting import Application, hosting
 from rowlock._http import Message
 from rowlock._pool import Hello
-from rowlock._runner import Application, Runner, hosting, report_failure
+from rowlock._runner import Runner
 from rowlock._signals import StopSignals
 from rowlock.worker import Worker
 

@@ -27,7 +27,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from rowlock import _kinds, errors
+from rowlock import _kind_warnings, errors
 from rowlock._failures import is_unacceptable
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Message
@@ -649,7 +649,7 @@ class Dispatcher:
         if names and self._search is None:
             queues = [entry["queue"] for entry in self._settings.info["queues"]]
             self._search = threading.Thread(
-                target=_kinds.warn_of_waiting,
+                target=_kind_warnings.warn_of_waiting,
                 args=(self._client.pages, queues, names),
                 name="rowlock-search",
                 daemon=True,

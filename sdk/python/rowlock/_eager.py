@@ -15,10 +15,11 @@ from typing import Any
 from rowlock import _fork, _switches, errors
 from rowlock._attempt import Attempt
 from rowlock._control import control, is_last_attempt
+from rowlock._failure_log import log_failure
 from rowlock._http import Line, Query
-from rowlock._memory import ENDED, Cluster, Stored
+from rowlock._memory import Cluster
+from rowlock._memory_lifecycle import ENDED, Stored
 from rowlock._plan import RUN_EAGER
-from rowlock._runner import log_failure
 from rowlock.client import Client, use_client
 from rowlock.outcome import Outcome
 from rowlock.running import RunningTask, current

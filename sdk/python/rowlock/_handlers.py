@@ -11,7 +11,7 @@ from collections.abc import Collection, Hashable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from rowlock import _kinds
+from rowlock import _kind_warnings, _kinds
 from rowlock.errors import InvalidError, Permanent
 from rowlock.failure_handlers import FailureFunction, for_failures_of, handler_named_by, named_by
 from rowlock.records import Failure
@@ -55,7 +55,7 @@ def by_kind(tasks: Iterable[AnyTask]) -> dict[str, AnyTask]:
             other = found.setdefault(kind, t)
             if other.fn is not t.fn:
                 both = f"{_kinds.path_of(other.fn)} and {_kinds.path_of(t.fn)}"
-                raise InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kinds.collision_advice(t)}")
+                raise InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kind_warnings.collision_advice(t)}")
     return found
 
 
@@ -113,7 +113,7 @@ def _refusal(kind: str, candidates: list[AnyTask]) -> FailureFunction:
     def refuse(failure: Failure) -> None:
         raise Permanent(
             f"the failure handlers {names} share the kind {kind!r}, and no definition of {failure.kind} in this "
-            f"worker names one: {_kinds.collision_advice(candidates[0])}. To run this task, name its handler in "
+            f"worker names one: {_kind_warnings.collision_advice(candidates[0])}. To run this task, name its handler in "
             "@task(on_failure=…) or pass that handler to the worker, and then retry it"
         )
 

@@ -11,10 +11,13 @@ import logging
 from collections.abc import Callable
 
 from rowlock import errors
+from rowlock._attempt import read_task
 from rowlock._dispatcher import Dispatcher, Settings
+from rowlock._failure_log import report_failure
+from rowlock._hosting import Application
 from rowlock._http import Message
 from rowlock._loop import Loop
-from rowlock._runner import Application, Runner, read_task, report_failure
+from rowlock._runner import Runner
 from rowlock._session import Lease
 
 log = logging.getLogger("rowlock.worker")

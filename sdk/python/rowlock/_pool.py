@@ -22,9 +22,9 @@ from typing import Any, Literal
 
 from rowlock import _channel, _launch
 from rowlock._dispatcher import TICK, Dispatcher, Settings
+from rowlock._failure_log import report_failure
 from rowlock._http import Transport
 from rowlock._loop import Loop
-from rowlock._runner import report_failure
 from rowlock._session import Lease
 from rowlock._template import Copy, Template
 from rowlock.client import Client

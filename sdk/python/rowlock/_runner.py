@@ -1,135 +1,40 @@
-"""Runs a worker's attempts in this process, logs their failures and encodes their outcomes."""
+"""Runs a worker's attempts in this process, and encodes their outcomes."""
 
 from __future__ import annotations
 
 import inspect
 import logging
 import math
-import threading
 import traceback
-from base64 import b64decode, b64encode
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from base64 import b64encode
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context
-from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
-from rowlock import _django, _running_steps, _stream_sender, _text, _trace, errors, outcome, records
-from rowlock._attempt import Attempt, encode_result
-from rowlock._control import OnStep, control, is_last_attempt, wait_for_worker
-from rowlock._dispatcher import Settings
+from rowlock import _django, _running_steps, _stream_sender, _text, errors, outcome
+from rowlock._attempt import Attempt, encode_result, read_task
+from rowlock._control import OnStep, control, wait_for_worker
+from rowlock._failure_log import log_failure
+from rowlock._hosting import Application, Hook
 from rowlock._http import Message
 from rowlock._output import Output, capture_logs
 from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
-from rowlock.client import Client
 from rowlock.logs import context_of
-from rowlock.outcome import Middleware, Outcome
+from rowlock.outcome import Outcome
 from rowlock.running import RunningTask, now
 from rowlock.tasks import Task
 
 log = logging.getLogger("rowlock.worker")
-
-Hook = Callable[[], object]
-"""A function, sync or async, that runs once in each process that runs handlers."""
-
-OnFailure = Callable[[RunningTask, BaseException], None]
-"""Gets the errors of attempts, and of steps that will be retried, before the servers do."""
 
 MAX_PROGRESS = 1000  # bytes of a progress message
 MAX_HOLD_REASON = 256  # bytes
 HOLDS_LEVEL = 9  # below this feature level, a server may refuse an outcome with `hold_key`
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
 THREAD_EXIT_TIMEOUT = 5.0  # seconds for threads to close their database connections
-
-
-@dataclass(frozen=True)
-class Application:
-    """The part of a worker's settings that is the application's code."""
-
-    handler_for: Callable[[RunningTask], Task[..., Any, Any] | None]
-    client: Client
-    middleware: Sequence[Middleware]
-    on_start: Sequence[Hook]
-    on_stop: Sequence[Hook]
-    refuse_plain: bool
-    send_output: bool
-    step_as_run: bool
-    expects_deploys: bool
-    on_failure: OnFailure | None = None
-    concurrency: int = 0
-
-
-@dataclass
-class Hosting:
-    """What the worker commands can ask of a `Worker`, and tell it."""
-
-    selection: Callable[[], Sequence[Task[..., Any, Any]]]
-    """The tasks that it was given, from which a copy can be made."""
-    queues: Callable[[], Mapping[str, int]]
-    settings: Callable[[], Settings]
-    announce: Callable[[str], None]
-    stop: threading.Event
-    modules_from: str = ""
-    """Where its modules are listed, unless the program has listed the tasks themselves."""
-    serve: Callable[[Application], None] | None = None
-    """Replaces the body of `run` in a supervised process."""
-    in_test: bool = False
-    """No worker with newer code will follow."""
-    on_failure: OnFailure | None = None
-
-
-class Hosted(Protocol):
-    """A `Worker`."""
-
-    _hosting: Hosting
-
-
-def hosting(worker: Hosted) -> Hosting:
-    """Return the commands' interface to a worker."""
-    return worker._hosting  # noqa: SLF001
-
-
-def read_task(message: Message) -> RunningTask:
-    """Convert a leased task of the API. The common case avoids `records.read`, which costs as much as the rest of an attempt."""
-    get = message.get
-    if related := get("related"):
-        return records.read(RunningTask, {"priority": 0, **message, **related})
-    return RunningTask(
-        message["id"], get("queue", ""), get("kind", ""), b64decode(get("payload") or ""), int(message["token"]),
-        get("attempt", 1), get("max_attempts", 0), get("priority", 0), float(get("timeout_seconds") or 0),
-        records.read_time(at) if (at := get("enqueued_at")) else None,
-        get("labels") or {}, get("trace_context", ""), get("fair_key", ""), get("worker_deaths", 0),
-    )  # fmt: skip
-
-
-def log_failure(running: RunningTask, error: BaseException | None, serious: bool, no_retry: str = "") -> None:
-    """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
-    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, running.max_attempts]
-    if running.stopped == "cancelled":
-        text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
-    elif no_retry:
-        text, values = f"{text}: %s", [*values, no_retry]
-    log.log(
-        logging.ERROR if serious or is_last_attempt(running) else logging.WARNING, text, *values,
-        exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
-    )  # fmt: skip
-
-
-def report_failure(message: Message, cause: str, error: BaseException, serious: bool) -> None:
-    """Log a failure that the handler did not raise, possibly in another process. `cause` is why it was told to stop."""
-    running = read_task(message)
-    control(running).attempts_left = message.get("attempts_left") or 0
-    control(running).stop(cause)
-
-    no_retry = ""
-    is_crash = isinstance(error, ChildProcessError)
-    if is_crash and not cause and running.worker_deaths + 1 == message.get("max_worker_deaths"):
-        no_retry = "it has reached max_worker_deaths, and becomes a dead letter (poison)"
-    with _trace.reporting(running):
-        log_failure(running, error, serious, no_retry)
 
 
 class Runner:

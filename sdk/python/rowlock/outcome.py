@@ -17,9 +17,9 @@ from typing import Any, Literal, TypeVar
 
 from rowlock import _django, _fork, _text, _trace
 from rowlock._control import codec_may_shrink, control, postpone_for_argument
+from rowlock._declaration import declared
 from rowlock._hooks import Middleware as Middleware
 from rowlock._interrupt import Interrupted
-from rowlock._kinds import declared
 from rowlock._steps import branches, drivers
 from rowlock._steps.failures import FinalFailure, JournalChanged
 from rowlock._steps.journal import journal_of, journal_to_finish

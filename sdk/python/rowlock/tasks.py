@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from rowlock import _kinds, _options, _switches, _trace
+from rowlock import _declaration, _kind_warnings, _kinds, _options, _switches, _trace
 from rowlock._values.signature import Signature
 from rowlock.client import Client, Receipt, default_client
 from rowlock.errors import InvalidError
@@ -52,8 +52,8 @@ class Task(Generic[P, C, R]):
         self.kind = kind or (_kinds.qualified(fn) if qualified else fn.__name__)
         self.aliases = (aliases,) if isinstance(aliases, str) else tuple(aliases or ())
         """Other kinds that workers run with this function."""
-        self._declaration = _kinds.Declaration(
-            client, _kinds.retry_test(retry_on), fn.__name__ if qualified and aliases is None else ""
+        self._declaration = _declaration.Declaration(
+            client, _declaration.retry_test(retry_on), fn.__name__ if qualified and aliases is None else ""
         )
         self.default_options = merge({}, options or {})
         self.is_async = inspect.iscoroutinefunction(fn)
@@ -140,7 +140,7 @@ def define(made: Task[..., Any, Any]) -> None:
     """Add a task to `defined`."""
     for name in (made.kind, *made.aliases):
         if name in defined:
-            _kinds.warn_of_collision(name, defined[name].fn, made.fn, _kinds.collision_advice(made))
+            _kind_warnings.warn_of_collision(name, defined[name].fn, made.fn, _kind_warnings.collision_advice(made))
             if not _kinds.is_same_function(defined[name].fn, made.fn):
                 _shared_kinds.add(name)
         defined[name] = made
@@ -150,7 +150,7 @@ def _warn_if_shared(kind: str, handler: object) -> None:
     """Warn of a call's failure handler that a worker cannot identify, because only its kind is sent."""
     name = getattr(handler, "kind", handler)
     if isinstance(name, str) and name in _shared_kinds:
-        _kinds.warn_of_shared_handler(kind, name)
+        _kind_warnings.warn_of_shared_handler(kind, name)
 
 
 class _Decorator(Protocol):

@@ -19,8 +19,9 @@ from typing import Any
 from rowlock import _test_client, errors
 from rowlock._control import control
 from rowlock._handler_errors import HandlerErrors
-from rowlock._memory import ENDED as ENDED
-from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
+from rowlock._memory import Cluster
+from rowlock._memory_lifecycle import ENDED as ENDED
+from rowlock._memory_lifecycle import SUSPENDED, Stored, handler_of
 from rowlock._validation import validate
 from rowlock.client import use_client
 from rowlock.options import NewTask

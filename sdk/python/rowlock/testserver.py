@@ -20,9 +20,9 @@ from contextlib import ExitStack
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
-from rowlock import _api, _app, _dev_server, _django, _handlers, _kinds, _test_client, outbox
+from rowlock import _api, _app, _declaration, _dev_server, _django, _handlers, _test_client, outbox
 from rowlock._handler_errors import HandlerErrors
-from rowlock._runner import hosting
+from rowlock._hosting import hosting
 from rowlock.client import Client, default_client
 from rowlock.errors import RowlockError
 from rowlock.tasks import Task, defined
@@ -157,7 +157,7 @@ class Server:
         self._undo.callback(_api.client_observers.remove, observe)
 
     def _connect_application(self) -> None:
-        for client in (default_client(), *(_kinds.declared(task).client for task in list(defined.values()))):
+        for client in (default_client(), *(_declaration.declared(task).client for task in list(defined.values()))):
             if client is not None:
                 self.connect(client)
 

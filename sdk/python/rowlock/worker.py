@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, closing
 from typing import Any
 
-from rowlock import _handlers, _kinds, errors
+from rowlock import _declaration, _handlers, _kinds, errors
 from rowlock._dispatcher import CLEANUP_WAIT, Dispatcher, Settings
 from rowlock._heartbeat_process import HeartbeatProcess
+from rowlock._hosting import Application, Hook, Hosting
 from rowlock._in_process import InProcessExecutor
 from rowlock._loop import Loop
 from rowlock._pace import fixed_prefetch
-from rowlock._runner import Application, Hook, Hosting
 from rowlock._signals import StopSignals
 from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
@@ -207,7 +207,7 @@ class Worker:
         }
         if (cleanup := self.cleanup_timeout) is None:
             cleanup = CLEANUP_WAIT if self._hosting.serve else max(self.grace_period, CLEANUP_WAIT)
-        plain_names = sorted({_kinds.declared(t).plain_name for t in self.handlers.values()} - {"", *self.handlers})
+        plain_names = sorted({_declaration.declared(t).plain_name for t in self.handlers.values()} - {"", *self.handlers})
         return Settings(
             info, self.concurrency, self.grace_period, self.stop_timeout, cleanup, self.until_empty, self.max_tasks,
             fixed_prefetch(self.prefetch), plain_names,

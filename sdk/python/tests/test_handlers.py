@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from unittest import TestCase
 
 from rowlock import Client, RowlockError, Snooze, Stopped, Worker, _channel, _text, current_task, records, task
-from rowlock._runner import read_task
+from rowlock._attempt import read_task
 from rowlock._session import Lease
 from rowlock.running import RunningTask
 from tests.command import CommandTest

@@ -8,8 +8,8 @@ import time
 from pathlib import Path
 
 from rowlock import Client, UnavailableError, current_task, task
+from rowlock._attempt import read_task
 from rowlock._output import Output
-from rowlock._runner import read_task
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.supervised import record

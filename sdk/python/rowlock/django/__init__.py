@@ -10,7 +10,7 @@ from django.conf import settings
 from django.db import transaction
 from django.utils.module_loading import module_has_submodule
 
-from rowlock._kinds import declared
+from rowlock._declaration import declared
 from rowlock.client import default_client
 from rowlock.discovery import discover
 from rowlock.options import NewTask

@@ -32,7 +32,7 @@ from django.utils.json import normalize_json
 import rowlock
 from rowlock import outcome, records
 from rowlock._control import codec_may_shrink, control, is_last_attempt, postpone_for_argument
-from rowlock._kinds import retry_test
+from rowlock._declaration import retry_test
 from rowlock._steps.journal import journal_of
 from rowlock._trace import MAX_LABELS
 from rowlock.django import _arguments, _json, autodiscover

@@ -1,0 +1,41 @@
+"""Logs failed attempts."""
+
+from __future__ import annotations
+
+import logging
+
+from rowlock import _trace
+from rowlock._attempt import read_task
+from rowlock._control import control, is_last_attempt
+from rowlock._http import Message
+from rowlock.logs import context_of
+from rowlock.running import RunningTask
+
+log = logging.getLogger("rowlock.worker")
+
+
+def log_failure(running: RunningTask, error: BaseException | None, serious: bool, no_retry: str = "") -> None:
+    """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
+    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, running.max_attempts]
+    if running.stopped == "cancelled":
+        text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
+    elif no_retry:
+        text, values = f"{text}: %s", [*values, no_retry]
+    log.log(
+        logging.ERROR if serious or is_last_attempt(running) else logging.WARNING, text, *values,
+        exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
+    )  # fmt: skip
+
+
+def report_failure(message: Message, cause: str, error: BaseException, serious: bool) -> None:
+    """Log a failure that the handler did not raise, possibly in another process. `cause` is why it was told to stop."""
+    running = read_task(message)
+    control(running).attempts_left = message.get("attempts_left") or 0
+    control(running).stop(cause)
+
+    no_retry = ""
+    is_crash = isinstance(error, ChildProcessError)
+    if is_crash and not cause and running.worker_deaths + 1 == message.get("max_worker_deaths"):
+        no_retry = "it has reached max_worker_deaths, and becomes a dead letter (poison)"
+    with _trace.reporting(running):
+        log_failure(running, error, serious, no_retry)

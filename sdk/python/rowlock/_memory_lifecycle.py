@@ -1,0 +1,594 @@
+"""The life of a task in the model of the servers: how it is enqueued, run, retried and ended. `_memory` adds the API."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import math
+import time
+from base64 import b64decode, b64encode
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Any
+
+from rowlock import _handlers, errors, records, tasks
+from rowlock._attempt import Attempt, encode_result
+from rowlock._control import control
+from rowlock._memory_holds import Holds
+from rowlock._memory_requests import unsupported
+from rowlock._memory_steps import Journals
+from rowlock._plan import T
+from rowlock._steps.journal import journal_of
+from rowlock._steps.store import Store
+from rowlock._validation import check_id, validate
+from rowlock._values.stored import MAX_VALUE
+from rowlock.client import Client
+from rowlock.failure_handlers import handler_named_by
+from rowlock.outcome import Middleware, Outcome
+from rowlock.records import TaskInfo
+from rowlock.running import Parent, RunningTask, now
+from rowlock.tasks import Task
+
+ENDED = ("completed", "cancelled", "dead_letter")
+SUSPENDED = ("sleeping", "waiting_for_signal", "waiting_for_children")
+_MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in an endless loop
+
+# The servers omit the values that exceed these limits, in bytes.
+_LEASE_RESULTS = 256 << 10  # of the parents of one task
+REQUEST_RESULTS = 64 << 10  # of the parents that have completed before one enqueue request
+
+
+def handler_of(kind: str) -> Task[..., Any, Any]:
+    """Return the task that is defined for a kind."""
+    try:
+        return tasks.defined[kind]
+    except KeyError:
+        raise LookupError(f"no task of kind {kind!r} is defined: is its module imported?") from None
+
+
+def _handler_for(running: RunningTask) -> Task[..., Any, Any]:
+    """Choose as a worker would. A failure handler that no task names, such as a test's replacement, counts as listed."""
+    implied = [handler_named_by(t) for t in list(tasks.defined.values())] if running.failure else []
+    return _handlers.choose(running, tasks.defined, implied) or handler_of(running.kind)
+
+
+@dataclass
+class Stored:
+    """A task in memory. `message` is the enqueued task in the format of the API."""
+
+    id: str
+    message: dict[str, Any]
+    state: str = "pending"
+    attempt: int = 0
+    result: bytes = b""
+    errors: list[dict[str, Any]] = field(default_factory=list)
+    reason: str = ""
+    progress: dict[str, Any] | None = None
+    more: dict[str, Any] = field(default_factory=dict)
+    journal_fields: Callable[[str], dict[str, Any]] = lambda _: {}
+    baseline: int = 0
+    """The attempts before the last progress, which do not count."""
+    due: float = 0.0
+    """When its delay ends, on the clock of the journals."""
+    place: int = 0
+    """Orders the tasks that become ready at the same time."""
+    running: RunningTask | None = None
+    """Its latest attempt."""
+    holds: bool = False
+    """It is ordered and has started, so it keeps its singleton key until it ends."""
+    enqueued: float = 0.0
+    expires: float = math.inf
+    """When it was enqueued, and when its time to live ends, on the clock of `Lifecycle._time`."""
+    batches: set[str] = field(default_factory=set)
+    """Its own batch, and those in which a unique key returned it in place of a new member."""
+    unchecked: BaseException | None = None
+    """The exception of the last attempt, until the test observes that the task failed."""
+    parents: list[tuple[Stored, bool]] = field(default_factory=list)
+    """Its parents, even if they are deleted, and whether the enqueue request had no room for their results."""
+
+    def observe(self) -> dict[str, Any]:
+        """Return the view for a request that reveals the outcome."""
+        self.unchecked = None
+        return self.view()
+
+    def info(self) -> TaskInfo:
+        """Return the task for a test, which observes a failure by reading one of the fields that show it."""
+        if self.unchecked is None:
+            return records.read(TaskInfo, self.view())
+        observe = self.observe
+
+        class FailedTask(TaskInfo):
+            def __getattribute__(self, name: str) -> Any:
+                if name in ("state", "errors", "reason", "attempt", "retry_count"):
+                    observe()
+                return super().__getattribute__(name)
+
+        return FailedTask(**vars(records.read(TaskInfo, self.view())))
+
+    def view(self) -> dict[str, Any]:
+        """Return the task in the format of the API."""
+        shown = {k: v for k, v in self.message.items() if k not in ("delay_seconds", "backoff")}
+        defaults = {"priority": 5, "max_attempts": 25, "errors": self.errors, "labels": {}}
+        failed = sum(e["cause"] != "released" for e in self.errors)
+        return defaults | shown | self.more | self.journal_fields(self.id) | {
+            "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
+            "result": b64encode(self.result).decode(), "reason": self.reason, "progress": self.progress,
+            "payload_bytes": len(b64decode(self.message.get("payload") or "")),
+        }  # fmt: skip
+
+
+class Lifecycle:
+    """Keeps tasks in memory, and acts as one worker that runs them on request."""
+
+    def __init__(self, client: Client, step_as_run: bool, middleware: Iterable[Middleware]) -> None:
+        self.client = client
+        self.middleware = tuple(middleware)
+        self._tasks: dict[str, Stored] = {}
+        self._batches: dict[str, dict[str, Any]] = {}
+        self._now = datetime.now(timezone.utc)
+        self._handlers: dict[str, Task[..., Any, Any]] = {}
+        self._journals = Journals(self._now, self._spawn, self._cancel_child)
+        self._holds = Holds(self._journals.clock)
+        self._result_room = REQUEST_RESULTS
+        self._store = Store(self.client, step_as_run, clock=lambda: self._journals.clock.stamp()[:-1])
+        self._finished = self._skips = 0
+        self._holders: dict[tuple[str, str], Stored] = {}  # the last task that took each unique key
+        self._places = itertools.count()
+        self._next_expiry = math.inf
+
+    # Running tasks
+
+    def _time(self) -> float:
+        """Return the time for unique windows and expiry, which also pass in real time."""
+        return time.time() + self._journals.clock.now
+
+    def _expire(self) -> None:
+        if (at := self._time()) < self._next_expiry:
+            return
+        self._next_expiry = math.inf
+        for t in list(self._tasks.values()):
+            if t.state not in ENDED and t.expires <= at:
+                t.expires = math.inf
+                self._end(t, "dead_letter", "expired")
+            elif t.state not in ENDED:
+                self._next_expiry = min(self._next_expiry, t.expires)
+
+    def _set_clock(self, at: float) -> None:
+        self._journals.clock.now = at
+        self._expire()
+        for t in list(self._tasks.values()):
+            if t.state == "scheduled" and t.reason not in SUSPENDED and t.due <= at:
+                t.state = "pending"
+            if t.state not in ENDED and self._journals.of(t.id).cancel_at <= at:
+                self._journals.of(t.id).delivered = 0  # the compensation's children are cancelled too
+                self._end(t, "cancelled", "grace_expired")
+            self._resume(t)
+
+    def _progress(self, among: list[Stored], delayed: bool) -> bool:
+        """Run the tasks that are ready, or else skip to the next deadline. Report whether anything happened."""
+        ran = False
+        for t in _in_dispatch_order([t for t in among if t.state == "pending"]):
+            self._expire()
+            if t.state == "pending" and not self._holds.end_for(t.message) and self._first_of_key(t) is t:
+                self._run(t)
+                self._finished += t.state in ENDED
+                ran = True
+        if ran or not delayed:
+            return ran
+        waiting = [t for t in among if t.state == "scheduled" or t.reason in SUSPENDED]
+        deadlines = [self._journals.deadline(t.id) if t.reason in SUSPENDED else t.due for t in waiting]
+        deadlines += filter(None, (self._holds.end_for(t.message) for t in among if t.state == "pending"))
+        deadline = min(deadlines, default=math.inf)
+        if deadline == math.inf:
+            return False
+        self._skips += 1
+        if self._skips > _MAX_SKIPS:
+            raise RuntimeError(f"time was skipped {_MAX_SKIPS:,} times: test an endless loop with advance() and run()")
+        self._set_clock(max(deadline, self._journals.clock.now))
+        return True
+
+    def _first_of_key(self, t: Stored) -> Stored:
+        """Return the task that must run or end before another with the singleton key of `t` starts. It may be `t`."""
+        if not (key := t.message.get("singleton_key")):
+            return t
+        peers = [
+            p for p in self._tasks.values() if (p.message["queue"], p.message.get("singleton_key")) == (t.message["queue"], key)
+        ]
+        if busy := [p for p in peers if p.state == "running"] or [p for p in peers if p.holds]:
+            return busy[0]
+        pending = [p for p in peers if p.state == "pending"]
+        return min(pending, key=lambda p: (p.due, p.place)) if any(p.message.get("ordered") for p in pending) else t
+
+    def _place(self, t: Stored, due: float) -> None:
+        """Make a task wait until `due`, behind the tasks that are ready by then."""
+        t.due, t.place = max(due, self._journals.clock.now), next(self._places)
+        t.state = "scheduled" if due > self._journals.clock.now else "pending"
+
+    def _family(self, t: Stored) -> list[Stored]:
+        """Return a task and its descendants."""
+        found = {t.id: t}
+        for other in self._tasks.values():  # children follow their parents
+            if other.more.get("spawned_by") in found:
+                found[other.id] = other
+        return list(found.values())
+
+    def _resume(self, t: Stored) -> None:
+        """Update a suspended task from its journal."""
+        if t.reason in SUSPENDED:
+            t.reason = self._journals.waits_for(t.id)
+            t.state = "scheduled" if t.reason == "sleeping" else "blocked" if t.reason else "pending"
+
+    def _attempt(self, t: Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
+        t.state, t.reason, t.running = "running", "", running
+        attempt, retries = (
+            Attempt(running, store=self._store, middleware=self.middleware),
+            {"attempt_baseline": t.baseline, "attempts_left": self._attempts_left(t), "backoff": t.message.get("backoff")},
+        )
+        attempt.connect(self._journals.lease(t.id) | retries, now() + (running.timeout_seconds or math.inf))
+        end = self._execute(attempt, handler)
+        if len(end.result) > MAX_VALUE:  # only the codec can make it fit
+            encoded = encode_result(running, self.client.codec, end)
+            end = end if encoded.state == "completed" else encoded
+        if end.state in ("completed", "suspended"):
+            t.more["missed_steps"] = journal.missed if (journal := journal_of(running)) else []
+        if end.suspension is not None and t.state == "running":
+            self._suspend(t, end.suspension)
+        return end
+
+    def _execute(self, attempt: Attempt, handler: Task[..., Any, Any]) -> Outcome:
+        return attempt.run_without_worker(handler)
+
+    def _suspend(self, t: Stored, suspension: Any) -> None:
+        self._journals.suspend(t.id, suspension)
+        t.attempt, t.reason = t.attempt - 1, "sleeping"
+        self._resume(t)
+
+    def _attempts(self, t: Stored) -> tuple[int, int]:
+        """Return a running task's limit on attempts, and its failures without regard to `MemoryJournal.progressed`."""
+        return {"max_attempts": 25, **t.message, **t.more}["max_attempts"], t.attempt - 1 - t.baseline
+
+    def _attempts_left(self, t: Stored) -> int:
+        limit, failures = self._attempts(t)
+        return max(limit - (0 if self._journals.of(t.id).progressed else failures), 1)
+
+    def _note_progress(self, t: Stored) -> None:
+        """Restart the count of attempts if the task has recorded work."""
+        j = self._journals.of(t.id)
+        if j.progressed and t.message.get("max_attempts") != 1:
+            t.baseline = t.attempt - 1
+        j.progressed = False
+
+    def _run(self, t: Stored) -> None:
+        t.state, t.attempt = "running", t.attempt + 1
+        t.expires, t.holds = math.inf, bool(t.message.get("ordered"))
+        message = {"max_attempts": 25, **t.message, **t.more, "id": t.id, "token": t.attempt, "attempt": t.attempt}
+        self._note_progress(t)
+        running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
+        running.enqueued_at = self._now
+        running.parents = self._parents(t)
+        control(running).note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
+        aware = self._journals.of(t.id).cancel_requested
+        end = self._attempt(t, self._handlers.get(running.kind) or _handler_for(running), running)
+        if t.state != "running":  # it is suspended, or its handler has cancelled it
+            return
+        self._note_progress(t)
+        j = self._journals.of(t.id)
+        exhausted = end.state == "permanent" or (end.state == "failed" and t.attempt - t.baseline >= message["max_attempts"])
+        if end.state == "completed":
+            self._complete(t, end.result)
+        elif j.cancel_requested and end.state != "released" and (aware or exhausted) and not self._has_recorded(t):
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif end.hold_key and end.delay > 0:
+            self._holds.hold_key_of(t.id, t.message, end.delay, end.hold_reason)
+            t.state, t.attempt = "pending", t.attempt - 1
+        elif end.state in ("snoozed", "released"):
+            t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
+            t.due = self._journals.clock.now + end.delay
+            if end.state == "released":
+                j.confirm(e for e in j.entries.values() if e["kind"] == "step" and not e.get("reopened"))
+        else:
+            cause = "permanent" if end.state == "permanent" else "failed"
+            t.errors.append({"attempt": t.attempt, "cause": cause, "message": end.error})
+            j.reopen_steps(("by_retry",))
+            if exhausted:
+                t.unchecked = None if isinstance(end.exception, errors.Permanent) else end.exception
+                self._end(t, "dead_letter", "failed" if cause == "permanent" else "attempts_exhausted")
+            else:
+                t.state = "pending"
+
+    def _complete(self, t: Stored, result: bytes) -> None:
+        if self._journals.of(t.id).delivered:
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif (state := self._journals.start_again(t.id)) == "pending":
+            t.state, t.attempt, t.baseline = state, 0, 0
+        elif state == "dead_letter":
+            text = "the handler completed without receiving any of the messages for which it was started"
+            t.errors.append({"attempt": t.attempt, "cause": "permanent", "message": text})
+            self._end(t, state, "failed")
+        else:
+            t.result = result and self.client.codec.encode(f"result:{t.id}", result)
+            self._end(t, state)
+
+    def _has_work(self, t: Stored) -> bool:
+        return t.state == "running" or self._has_recorded(t)
+
+    def _has_recorded(self, t: Stored) -> bool:
+        return any(e.get("position") for e in self._journals.of(t.id).entries.values())
+
+    def _cancel(self, t: Stored, reason: str, deadline: float) -> None:
+        """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
+        j = self._journals.of(t.id)
+        if deadline > self._journals.clock.now and t.state == "dead_letter" and j.delivered and reason == "cancelled":
+            return  # its compensation has failed
+        if deadline <= self._journals.clock.now or not (t.running or self._has_work(t)) or t.state == "dead_letter":
+            j.delivered = 0
+            self._end(t, "cancelled", reason)
+            return
+        j.cancel_at = min(j.cancel_at, deadline)
+        t.more.setdefault("cancel_reason", reason)
+        if t.state == "running" and t.running and j.cancel_requested:
+            control(t.running).cancel()
+        if t.state == "scheduled" and t.reason not in SUSPENDED:
+            t.state = "pending"
+        self._resume(t)
+
+    def _parents(self, t: Stored) -> list[Parent]:
+        """Return the parents as a lease has them."""
+        parents, room = [], _LEASE_RESULTS
+        for p, omitted in t.parents:
+            p.unchecked = None  # a dependent task handles the failure
+            result = b"" if omitted or len(p.result) > room else p.result
+            room -= len(result)
+            parents.append(Parent(p.id, p.message.get("ref", ""), p.state, result, result != p.result))
+        return parents
+
+    def _link_parents(self, t: Stored) -> None:
+        for p in filter(None, (self._tasks.get(d["task_id"]) for d in t.message.get("dependencies", ()))):
+            omitted = len(p.result) > self._result_room
+            self._result_room -= 0 if omitted else len(p.result)
+            # A later task shares the outcome that is kept for a live one.
+            live = (other for other in self._tasks.values() if other.state not in ("completed", "cancelled"))
+            kept = (link for other in live for link in other.parents if link[0] is p)
+            t.parents.append(next(kept, (p, omitted)) if p.result else (p, False))
+
+    def _end(self, t: Stored, state: str, reason: str = "") -> None:
+        t.state, t.reason, t.holds = state, reason, False
+        error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
+        if state == "dead_letter" and "on_failure" in t.message:
+            self._report_failure(t, "" if reason in ("expired", "dependency_failed") else error)
+        told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
+        if told and (parent := self._tasks.get(t.more["spawned_by"])):
+            t.unchecked = None  # the parent handles the failure
+            self._resume(parent)
+        for child in list(self._tasks.values()):
+            blocked = child.state == "blocked" and child.reason not in SUSPENDED
+            if blocked and any(d["task_id"] == t.id for d in child.message.get("dependencies", ())):
+                self._unblock(child)
+        for batch in t.batches:
+            self._count(batch)
+
+    def _report_failure(self, t: Stored, error: str) -> None:
+        """Create the task of a dead letter's failure handler."""
+        t.unchecked = None
+        original, handler = t.message, t.message["on_failure"]
+        failure = {"task_id": t.id, "kind": original["kind"], "queue": original["queue"], "reason": t.reason, "error": error}
+        copied = {name: original[name] for name in ("payload", "labels", "priority", "trace_context") if name in original}
+        self._add(copied | {"kind": handler["kind"], "queue": handler.get("queue") or original["queue"], "failure": failure})
+
+    def _unblock(self, t: Stored) -> None:
+        """Update a blocked task from the states of its parents."""
+        waits = False
+        for d in t.message.get("dependencies", ()):
+            state, when = parent.state if (parent := self._tasks.get(d["task_id"])) else "cancelled", d["when"]
+            if state not in ENDED:
+                waits = True
+            elif when == "failure" and state == "completed":
+                return self._end(t, "cancelled", "not_needed")
+            elif when == "success" and state != "completed":
+                cancel = t.message.get("on_parent_failure") == "cancel"
+                return self._end(t, "cancelled" if cancel else "dead_letter", "dependency_failed")
+        self._place(t, t.due)
+        if waits:
+            t.state = "blocked"
+        return None
+
+    # Enqueueing
+
+    def _add(self, message: dict[str, Any], **more: Any) -> Stored:
+        """Store a task that was admitted. It takes its unique key."""
+        if (holder := self._holder(message)) and message.get("unique_mode") == "replace" and holder.state not in ENDED:
+            self._end(holder, "cancelled", "replaced")
+        ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
+        t = Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view, enqueued=self._time())
+        self._link_parents(t)
+        self._tasks[t.id] = t
+        self._take_key(t)
+        self._join(t, message)
+        t.due = self._due(message)
+        if ttl := message.get("ttl_seconds"):
+            t.expires = t.enqueued + max(t.due - self._journals.clock.now, 0.0) + ttl
+            self._next_expiry = min(self._next_expiry, t.expires)
+        self._unblock(t)
+        return t
+
+    def _due(self, message: dict[str, Any]) -> float:
+        if "run_at" in message and (at := datetime.fromisoformat(message["run_at"])) > datetime.now(timezone.utc):
+            return (at - self._now).total_seconds()
+        return self._journals.clock.now + float(message.get("delay_seconds", 0.0))
+
+    def _join(self, t: Stored, message: dict[str, Any]) -> None:
+        if (batch := self._batches.get(message.get("batch_id", ""))) and t.state not in ENDED:
+            t.batches.add(batch["id"])
+            batch["active"] = self._time()
+
+    def _take_key(self, t: Stored) -> None:
+        if key := t.message.get("unique_key"):
+            self._holders[t.message["queue"], key] = t
+
+    def _holder(self, message: dict[str, Any]) -> Stored | None:
+        """Return the task that has a unique key, which may have ended within its window."""
+        t = self._holders.get((message.get("queue", ""), message.get("unique_key", "")))
+        if t is None or t.state not in ENDED:
+            return t
+        window = t.message.get("unique_window_seconds")
+        return t if window and t.enqueued + window > self._time() else None
+
+    def _admit(self, message: dict[str, Any], by_member: bool = False) -> Stored | None:
+        """Raise an error if a task cannot be enqueued. Return the holder of its unique key, if that task keeps the key."""
+        validate(message)
+        adder = self._tasks.get(message.get("added_by", {}).get("task_id"))
+        by_member = by_member or (adder is not None and adder.state == "running" and message.get("batch_id") in adder.batches)
+        if (batch := message.get("batch_id")) and self._batch(batch)["state"] != "open" and not by_member:
+            raise errors.from_status({"code": 9, "reason": "batch_closed", "message": f"batch {batch} is closed"})
+        for d in message.get("dependencies", ()):
+            if "task_id" in d and self._find(d["task_id"]).state in ("cancelled", "dead_letter") and d["when"] == "success":
+                text = f"the required parent task {d['task_id']} has failed or was cancelled"
+                raise errors.from_status({"code": 9, "reason": "dependency_failed", "message": text})
+        holder, mode = self._holder(message), message.get("unique_mode")
+        if holder is None or mode not in ("replace", "debounce"):
+            return holder
+        if holder.state in ENDED:
+            return None
+        if mode == "replace":
+            return holder if self._has_work(holder) else None
+        return holder if not self._has_work(holder) and holder.message["kind"] == message["kind"] else None
+
+    def _accept(self, message: dict[str, Any], by_member: bool = False) -> dict[str, Any]:
+        """Enqueue a task, or apply its unique mode to the holder of its key. Return an EnqueueResult."""
+        try:
+            holder = self._admit(message, by_member)
+        except errors.RowlockError as e:
+            code = {"INVALID_ARGUMENT": 3, "NOT_FOUND": 5}.get(e.status, 9)
+            return {"task_id": "", "error": {"code": code, "reason": e.reason, "message": str(e)}}
+        if holder is None:
+            return {"task_id": self._add(message).id}
+        if message.get("unique_mode") == "debounce":
+            self._debounce(holder, message)
+        elif message.get("unique_mode") != "return":
+            return {"task_id": holder.id, "existing": True, "error": _taken(holder)}
+        self._join(holder, message)
+        return {"task_id": holder.id, "existing": True}
+
+    def _debounce(self, t: Stored, message: dict[str, Any]) -> None:
+        """Give a waiting task a new payload and labels, and postpone it together with its expiry."""
+        kept = {key: value for key, value in t.message.get("labels", {}).items() if not key.startswith("rowlock.types")}
+        t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels") or kept)}
+        delay = min(message["delay_seconds"], t.enqueued + (message.get("debounce_max_seconds") or math.inf) - self._time())
+        if delay > 0 or t.state != "pending":
+            t.expires += max(delay, 0.0) - max(t.due - self._journals.clock.now, 0.0)
+            self._next_expiry = min(self._next_expiry, t.expires)
+            t.due = self._journals.clock.now + delay
+            self._unblock(t)
+
+    def _find(self, ident: str) -> Stored:
+        return look_up(self._tasks, "task", ident)
+
+    # Retries and children
+
+    def _retry(self, t: Stored) -> None:
+        for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
+            self._retry(self._find(child))
+        if self._holder(t.message) is None:
+            self._take_key(t)
+        t.attempt, t.baseline, t.reason = 0, 0, ""
+        self._place(t, 0.0)
+        self._next_expiry = min(self._next_expiry, t.expires)
+        if parent := self._tasks.get(t.more.get("spawned_by", "")):
+            self._resume(parent)
+
+    def _rerun(self, t: Stored, keep_entries: bool = False) -> str:
+        if (holder := self._holder(t.message)) and holder is not t:
+            raise conflict(holder)
+        callback = {name: t.more[name] for name in ("callback_of", "callback") if name in t.more}
+        new = self._add(t.message, retry_of=t.id, **callback)
+        self._journals.inherit(new.id, t.id, keep_entries)
+        if keep_entries and "cancel_reason" in t.more and self._journals.inherit_interruption(new.id, t.id):
+            new.more["cancel_reason"] = t.more["cancel_reason"]  # a finished compensation has removed it
+        return new.id
+
+    def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:
+        result = self._accept(message, by_member=True)
+        if "error" not in result:
+            self._tasks[result["task_id"]].more["spawned_by"] = parent
+        return result
+
+    def _cancel_child(self, ident: str, gracefully: bool) -> None:
+        if (t := self._tasks.get(ident)) is None or t.state in ("completed", "cancelled"):
+            return
+        parent = self._journals.of(t.more["spawned_by"])
+        if gracefully or not (parent.delivered and "cancel_reason" in t.more):  # otherwise it is still compensating
+            self._cancel(t, "parent_cancelled", parent.cancel_at if gracefully else 0.0)
+
+    # Batches
+
+    def _batch(self, ident: str) -> dict[str, Any]:
+        b = look_up(self._batches, "batch", ident)
+        is_idle = b["state"] == "open" and self._time() - b["active"] >= (b.get("idle_timeout_seconds") or math.inf)
+        if is_idle and all(t.state in ENDED for t in self._tasks.values() if ident in t.batches):
+            raise unsupported("a batch that is closed by its idle_timeout_seconds")
+        return b
+
+    def _batch_view(self, ident: str) -> dict[str, Any]:
+        b = self._batch(ident)
+        states = [t.state for t in self._tasks.values() if ident in t.batches]
+        counts = {s: states.count(s) for s in (*ENDED, "running")}
+        shown = {"id": ident, "name": b.get("name", ""), "state": b["state"], "total": len(states), **counts}
+        for name in ("on_success", "on_death", "on_complete"):
+            if name in b:
+                state = {"state": "enqueued", "task_id": b["called"][name]} if name in b["called"] else {"state": "waiting"}
+                shown[name] = {"queue": b[name]["queue"], "kind": b[name]["kind"], **state}
+        return shown | {"waiting": len(states) - sum(counts.values())}
+
+    def _count(self, ident: str) -> None:
+        """Enqueue the callbacks of a batch that are due."""
+        self._batches[ident]["active"] = self._time()
+        b, counts = self._batches[ident], self._batch_view(ident)
+        ended = b["state"] == "closed" and not counts["waiting"] + counts["running"]
+        due = {
+            "on_death": counts["dead_letter"],
+            "on_complete": ended,
+            "on_success": ended and counts["completed"] == counts["total"],
+        }
+        if ended:
+            b["state"] = "ended"
+        for name, is_due in due.items():
+            if is_due and name in b and name not in b["called"]:
+                b["called"][name] = self._add(b[name], callback_of=ident, callback=name).id
+        if "on_death" in b:  # the callback handles the failures
+            for t in self._tasks.values():
+                if ident in t.batches:
+                    t.unchecked = None
+
+
+def look_up(among: dict[str, T], what: str, name: str) -> T:
+    """Return a record, or raise the error of a server that does not have it."""
+    if name not in among:
+        if what != "schedule":
+            check_id(name)
+        reason = "not_found" if what == "task" else f"no_such_{what}"
+        raise errors.NotFoundError(f"no {what} {name!r}", status="NOT_FOUND", reason=reason)
+    return among[name]
+
+
+def _taken(holder: Stored) -> dict[str, Any]:
+    return {"code": 6, "reason": "unique_taken", "message": f"task {holder.id} has the unique key {holder.message['unique_key']!r}"}
+
+
+def conflict(holder: Stored) -> errors.RowlockError:
+    """Return the error for a unique key that another task has."""
+    return errors.from_status(_taken(holder), existing_id=holder.id)
+
+
+def _in_dispatch_order(pending: list[Stored]) -> list[Stored]:
+    """Sort tasks by priority. Within a priority, the fair keys take turns."""
+    turns: Counter[tuple[int, str]] = Counter()
+
+    def rank(t: Stored) -> tuple[int, int]:
+        lane = t.message.get("priority", 5), t.message.get("fair_key", "")
+        turns[lane] += 1
+        return -lane[0], turns[lane]
+
+    ranks = {t.id: rank(t) for t in pending}
+    return sorted(pending, key=lambda t: ranks[t.id])
