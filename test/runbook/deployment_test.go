@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -31,6 +32,8 @@ type deployment struct {
 	names   *strings.Replacer // replaces the addresses and paths of the pages with the real ones
 	real    *strings.Replacer // the reverse of names
 	workers map[string]*process.Process
+
+	sessions sync.WaitGroup // the goroutines that kill the processes of exited workers
 
 	binaries    map[string]string // by version; see useVersion
 	credentials []string          // environment variables; see issueCredentials
@@ -181,11 +184,7 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 	w := d.workers[name]
 	switch {
 	case verb == "start":
-		p, err := process.Start(d.program(), process.Options{
-			Args: append([]string{"worker", "--name", name, "--addr", strings.Join(d.Join, ",")}, flags...), Dir: d.dir, Env: d.environment(),
-		})
-		d.workers[name] = p
-		return err
+		return d.startWorker(name, flags)
 	case w == nil:
 		return fmt.Errorf("there is no worker %s", name)
 	case verb == "kill":
@@ -202,6 +201,32 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 		return err
 	}
 	return fmt.Errorf("worker %s: want start, stop, kill or wait", verb)
+}
+
+// startWorker starts a worker, after killing any earlier worker of that name. When the worker exits,
+// the processes of its tasks are killed.
+func (d *deployment) startWorker(name string, flags []string) error {
+	if earlier := d.workers[name]; earlier != nil {
+		if err := earlier.Kill(); err != nil {
+			return err
+		}
+	}
+	args := []string{"worker", "--name", name, "--addr", strings.Join(d.Join, ",")}
+	w, err := process.Start(d.program(), process.Options{
+		Args:   append(args, flags...),
+		Dir:    d.dir,
+		Env:    d.environment(),
+		Change: inNewSession,
+	})
+	if err != nil {
+		return err
+	}
+	d.workers[name] = w
+	d.sessions.Go(func() {
+		<-w.Exited()
+		killSession(w.PID())
+	})
+	return nil
 }
 
 // environment returns the variables for commands and workers, which provide rowlock, jq, the cluster's addresses and an admin's
@@ -223,12 +248,10 @@ func stop(p *process.Process) error {
 	return err
 }
 
-// killWorkers kills the workers, and prints their logs if the test failed.
+// killWorkers kills the workers and their tasks' processes, and prints the workers' logs if the test failed.
 func (d *deployment) killWorkers() {
+	defer d.sessions.Wait()
 	for name, w := range d.workers {
-		if w == nil {
-			continue
-		}
 		if err := w.Kill(); err != nil {
 			d.t.Error(err)
 		}

@@ -33,6 +33,9 @@
 // The pages use the names and paths of a real installation, and the test substitutes its own: rowlock-0.rowlock-members:7300 (7301, 7302)
 // and so on; /var/lib/rowlock, the data directory of rowlock-0 (/var/lib/rowlock-1 and so on for the others); and /var/backups/rowlock.
 //
+// Each command and worker runs in its own Unix session. When it exits, the test kills the processes that remain in that session, so a page
+// must not start a process with setsid.
+//
 // The guides in docs/guides are also executed, with simpler rules; see guides_test.go.
 //
 // Only lines that start with "$ kubectl" are not executed. test/k8s/kubelet executes them against a real control plane.

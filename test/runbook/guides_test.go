@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -202,7 +201,6 @@ func runBash(ctx context.Context, t *testing.T, dir, commands string, env ...str
 	t.Helper()
 	cmd := exec.CommandContext(ctx, "bash", "-c", commands)
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // lets the test kill background commands too
 	cmd.Env = append(os.Environ(), "PATH="+tools+":"+os.Getenv("PATH"), "HOME="+dir)
 	cmd.Env = append(cmd.Env, env...)
 	out, err := os.Create(filepath.Join(dir, "out"))
@@ -211,10 +209,7 @@ func runBash(ctx context.Context, t *testing.T, dir, commands string, env ...str
 	}
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr = out, out
-	err = cmd.Run()
-	if cmd.Process != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-	}
+	err = runSession(cmd)
 	if err != nil {
 		t.Errorf("%v\n%s", err, read(t, filepath.Join(dir, "out")))
 	}

@@ -90,7 +90,7 @@ func (s *shell) handle(words []string) error {
 }
 
 // run runs a command and returns its output, with real addresses and paths replaced by those of the page. If own is true, the command may
-// use the prelude.
+// use the prelude. Its background processes are killed when it exits.
 func (s *shell) run(text string, own bool) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
@@ -112,7 +112,7 @@ func (s *shell) run(text string, own bool) (output string, code int, err error) 
 	}
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
-	err = cmd.Run()
+	err = runSession(cmd)
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		return s.deployment.real.Replace(b.String()), exit.ExitCode(), nil
