@@ -184,7 +184,7 @@ var taskExamples = []example{{
 }, {
 	// The leader changes after 20 minutes, and nothing is scraped for three.
 	alert: "RowlockQueueFailing", after: 17*time.Minute + 30*time.Second,
-	says: "All attempts of queue mail have failed for 17m 30s (failing tasks: 4)",
+	says: "All attempts of queue mail, not counting the runs of schedules, have failed for 17m 30s (failing tasks: 4)",
 	fires: `
 		rowlock_queue_failing_tasks{instance="n1", queue="mail"} 4x60
 		rowlock_queue_failing_seconds{instance="n1", queue="mail"} 0+30x40 stale

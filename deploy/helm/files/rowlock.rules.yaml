@@ -171,7 +171,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            All attempts of queue {{ $labels.queue }} have failed for {{ $value | humanizeDuration }}
+            All attempts of queue {{ $labels.queue }}, not counting the runs of schedules, have failed for {{ $value | humanizeDuration }}
             {{- with printf "max(rowlock_queue_failing_tasks{cluster=%q, namespace=%q, queue=%q})" $labels.cluster $labels.namespace $labels.queue | query }}
             (failing tasks: {{ . | first | value | humanize }}){{ end }}
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.10.0/docs/runbook/dead-letters.md#all-attempts-of-a-queue-fail
