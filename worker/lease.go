@@ -36,7 +36,6 @@ type lease struct {
 	cause     error                   // the reason that the lease is gone
 	startSent bool                    // the start has been reported to the servers
 	stopping  bool                    // the handler was asked to stop
-	ran       atomic.Bool             // the handler has been called
 
 	// replaced is set if the outcome must not be replaced by a failure, or by another one, when the
 	// servers reject it as invalid.
@@ -44,6 +43,8 @@ type lease struct {
 	// givenUp is set if the handler's context was cancelled because the session TTL passed without a
 	// response from the servers.
 	givenUp bool
+
+	ran atomic.Bool // the handler has been called
 
 	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler
 	// need not wait. take sets it once.
