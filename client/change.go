@@ -132,7 +132,7 @@ func (c *Client) DeleteInState(ctx context.Context, state State, ids ...string) 
 	return c.deleteTasks(ctx, state.proto(), ids)
 }
 
-// deleteTasks deletes tasks. Unless only is unspecified, the tasks in other states are refused.
+// deleteTasks deletes tasks. If only names a state, the servers refuse tasks in any other state.
 func (c *Client) deleteTasks(
 	ctx context.Context,
 	only rowlockv1.Task_State,

@@ -332,7 +332,7 @@ func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Co
 			continue
 		}
 
-		// A task that does not exist is no error here, because the servers refuse its correction.
+		// A missing task is not an error here, because the servers refuse its correction.
 		const method = rowlockv1.TaskService_GetTask_FullMethodName
 		req := &rowlockv1.GetTaskRequest{Id: correction.GetId(), OmitPayload: true}
 		var resp rowlockv1.GetTaskResponse

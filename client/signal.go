@@ -98,8 +98,8 @@ func (c *Client) SendOrStart(
 	payload any,
 	options ...SendOption,
 ) (SignalReceipt, error) {
-	// The middleware wraps an enqueue, so the send takes that form, and passes its own receipt out in
-	// a variable.
+	// Middleware can only wrap a function that enqueues tasks. Such a function cannot return a
+	// SignalReceipt, so it stores the receipt in this variable.
 	var receipt SignalReceipt
 	enqueue := func(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 		if len(tasks) != 1 {

@@ -301,7 +301,7 @@ func (t *TaskInfo) DecodeResult(result any) error {
 		return nil
 	}
 
-	// Only the error tells whether the result is JSON for a []byte.
+	// A *[]byte receives the stored bytes if they cannot be unmarshaled into it.
 	err := json.Unmarshal(t.Result, result)
 	if raw, ok := result.(*[]byte); ok && err != nil && len(t.Result) > 0 {
 		*raw = bytes.Clone(t.Result)

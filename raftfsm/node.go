@@ -52,7 +52,7 @@ type Node struct {
 	memory       *memoryGuard
 	quotas       *quotaGuard
 	output       *output.Store // nil if this member stores no task output
-	streams      *output.Store // the text that steps stream; nil if there is no task output
+	streams      *output.Store // the text that steps stream; nil if this member stores none
 	leaderHealth *leaderHealth
 	pacer        *disk.Pacer // throttles backups
 

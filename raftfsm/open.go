@@ -26,7 +26,8 @@ import (
 // connects them, and startRaft starts Raft.
 //
 // Raft needs the state machine and the transport, which in turn refer to Raft. They are therefore
-// created first, and reach it through an atomic pointer that is nil until Raft has started.
+// created first. Some components reach Raft through an atomic pointer that is nil until it has
+// started, and connectRaft completes the others.
 
 // Open loads the state from a data directory, which it creates if necessary, and starts Raft.
 //

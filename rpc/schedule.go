@@ -329,7 +329,6 @@ func (s *scheduleService) ListSchedules(
 	return out, nil
 }
 
-// PauseSchedule pauses a schedule.
 func (s *scheduleService) PauseSchedule(
 	ctx context.Context,
 	req *pb.PauseScheduleRequest,
@@ -402,7 +401,6 @@ func (s *scheduleService) resume(ctx context.Context, name string) (*task.SetSch
 	return cmd, nil
 }
 
-// DeleteSchedule deletes a schedule.
 func (s *scheduleService) DeleteSchedule(
 	ctx context.Context,
 	req *pb.DeleteScheduleRequest,

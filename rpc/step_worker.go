@@ -215,7 +215,7 @@ func (s *stepService) apply(
 		return err
 	}
 
-	next := 0 // index in the group, which runs on across the commands
+	next := 0 // index into group.writes, counted across all commands
 	for _, result := range results {
 		for i, item := range result.Items {
 			write := &group.writes[next]
@@ -325,5 +325,4 @@ func (s *stepService) readValue(
 			entry.Name, err)
 	}
 	return nil
-
 }

@@ -280,7 +280,7 @@ func (s *taskService) retryCollisions(
 	proposed []task.ImportedTask,
 	items []task.Item,
 ) error {
-	// TaskExists is no sign of a collision if prepare has already found the task under that ID.
+	// TaskExists does not indicate a collision if prepare has already found the task under that ID.
 	var suspects []int // positions in the part
 	for i := range items {
 		expected := proposed[i].Found != task.None && proposed[i].ID == items[i].ID

@@ -160,7 +160,8 @@ func (m *message) section(heading string, causes []Cause, line func(*Cause) stri
 
 // line describes a cause as an item of a list.
 func (c *Cause) line() string {
-	// Only these conditions are known to have ended if they are not found. Others may only be unknown.
+	// A cause with one of these conditions has ended if it is not found. With any other condition, its
+	// state may just be unknown.
 	definite := []string{Schedule, Failing, Hung, BreakerOpen, omitted}
 
 	switch {

@@ -16,7 +16,7 @@ import (
 // their own conversions, but importing those would link the servers' storage into a user's tests,
 // so the few that a journal needs are repeated here.
 
-// The corresponding values of enumerations.
+// These tables map enumeration values between the state machine and the API.
 var (
 	kinds = []pb.JournalEntry_Kind{
 		task.EntryStep:       pb.JournalEntry_step,

@@ -327,7 +327,7 @@ func (j *Journal) postpone(w *wait) {
 // hasWorkingSibling reports whether another branch of Parallel has neither returned nor parked. The
 // caller is parked, and holds mu.
 func (s *scope) hasWorkingSibling() bool {
-	// Only the innermost group does not count the caller as running.
+	// The caller counts as running in each enclosing group, but not in its innermost one.
 	for own := 0; s.group != nil; s, own = s.parent, 1 {
 		if s.group.running > own {
 			return true
