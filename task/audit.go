@@ -317,7 +317,7 @@ func (a *audit) read(from, to uint64) []AuditRecord {
 		}
 
 		// A record's hash is taken from its successor, and is not computed from the record itself, so
-		// that VerifyAudit detects tampering.
+		// that VerifyAudit detects tampering. The newest record has no successor.
 		record.Hash = a.last
 		if i+1 < uint64(len(a.entries)) {
 			_, record.Hash, _ = readAudit(a.entries[i+1].value)

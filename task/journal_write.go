@@ -361,7 +361,7 @@ func (w *JournalWrite) valid() bool {
 func (w *JournalWrite) validRules() bool {
 	failure := w.Kind == EntryStep && w.Failed
 
-	// Each field belongs to particular writes.
+	// Each of these fields is allowed only in certain kinds of write.
 	switch {
 	case w.Kind == EntryMessage,
 		(len(w.Candidates) > 0) != (w.Kind == EntryRace),

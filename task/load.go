@@ -221,7 +221,7 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 		changed = true
 	}
 
-	// flagBatch promises that the batch is the first cold field.
+	// flagBatch requires the batch to be the first cold field.
 	if cold.batch != 0 {
 		if stored.cold[0] != coldBatch {
 			return false, errCorrupt

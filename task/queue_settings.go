@@ -29,7 +29,7 @@ type QueueSettings struct {
 	KeyMaxRunning uint32      // maximum running tasks per fair key
 	KeyRate       Rate        // limit on task starts per fair key
 	FairWeights   []KeyWeight // sorted by key; others have weight 1
-	PriorityAging Duration    // waiting time that equals one priority level; 0 disables aging
+	PriorityAging Duration    // wait that equals one priority level; 0 means strict priorities
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
 	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes.

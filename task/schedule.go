@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// A schedule fires ticks, and each tick creates a task, a workflow or a batch. Only the next tick
-// is stored. It has a nominal time, which the expression gives, and a due time, which adds the
-// jitter or a delay.
+// A schedule fires ticks, and each tick creates a task, a workflow or a batch. Of the future
+// ticks, only the next is stored. It has a nominal time, which the expression gives, and a due
+// time, which adds the jitter or a delay.
 //
 // This file has the record of a schedule, the table of all schedules, and the commands that put,
 // delete, pause and resume one. The commands are declared in schedule_command.go. schedule_fire.go

@@ -222,7 +222,8 @@ func (c *DeleteFinished) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-// deleteFinished removes one task from the history. It returns NotLive if the task is not there.
+// deleteFinished removes one task from the history. It returns NotLive if the task's sequence is
+// outside the history, or if the task is known to have been deleted already.
 func (m *Machine) deleteFinished(finished FinishedRef) Code {
 	if int(finished.Queue) >= len(m.queues) || finished.Queue == 0 {
 		return NotLive

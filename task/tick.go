@@ -2,7 +2,7 @@ package task
 
 // The machine has no clock, so work that depends on time waits for a Tick. NextTimer tells the
 // leader when to propose one. A Tick also continues work that is too large for one command, such as
-// a purge. Machine.budget bounds the work of one log entry.
+// a purge. Machine.budget bounds the work of one command.
 //
 // This file has the Tick command and the heap of task timers. Alarms (alarm.go) serve other
 // deadlines, such as that of a queue's history.

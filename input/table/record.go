@@ -132,7 +132,7 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 
 	for {
 		c, err := s.read()
-		if err != nil {
+		if err != nil { // checked first, because errors.Is is too slow for every byte
 			if errors.Is(err, io.EOF) {
 				return false, nil // the last line needs no line end
 			}
