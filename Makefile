@@ -17,6 +17,7 @@ BUF_VERSION      := v1.75.0
 LINT_VERSION     := v2.15.0
 GEN_GO_VERSION   := v1.36.12
 GEN_GRPC_VERSION := v1.6.2
+# The code of v2.35.0 refuses a request with data after its JSON body, which released versions of package gateway accept.
 GATEWAY_VERSION  := v2.33.0
 APIDIFF_VERSION  := v0.0.0-20261014143641-f0251eb4aa3e
 SBOM_VERSION     := v1.10.0

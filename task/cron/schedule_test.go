@@ -218,6 +218,30 @@ func TestReadChoosesOldestDialect(t *testing.T) {
 	}
 }
 
+// TestFirstDialectKeepsItsRanges checks ranges that later versions of go-cron refuse or read
+// differently. A schedule that is stored in the first dialect must keep firing at the same times.
+func TestFirstDialectKeepsItsRanges(t *testing.T) {
+	for expression, want := range map[string]string{
+		"0 0 * * 4-0/2": "Thu 00h, Sat 00h, Sun 00h, Thu 00h",
+		"0 0 * * 3-1/3": "Mon 00h, Wed 00h, Sat 00h, Mon 00h",
+		"0 24-1 * * *":  "Mon 00h, Mon 01h, Tue 00h, Tue 01h",
+		"0 0 * * 9/2":   "Mon 00h, Wed 00h, Fri 00h, Sun 00h",
+	} {
+		stored, err := cron.Stored(&task.ScheduleSpec{Expression: expression, Dialect: task.DialectFirst})
+		if err != nil {
+			t.Errorf("%q: %v", expression, err)
+			continue
+		}
+		var got []string
+		for _, tick := range stored.NextTimes(at(t, "2026-01-04T12:00:00Z"), 4) {
+			got = append(got, tick.UTC().Format("Mon 15h"))
+		}
+		if got := strings.Join(got, ", "); got != want {
+			t.Errorf("%q: got %s, want %s", expression, got, want)
+		}
+	}
+}
+
 // TestTicksAreOrdered checks that ticks ascend, that Next finds a tick from any time after its predecessor, and that jitter preserves the
 // order.
 func TestTicksAreOrdered(t *testing.T) {
