@@ -100,7 +100,7 @@ type scheduleScrape struct {
 	current  map[task.ID]bool // becomes previous for the next scrape
 	totals   map[string]int   // by verdict
 
-	// The candidates for a label, in their order of precedence. Each list has up to limit.
+	// The candidates for a label, in their order of precedence. Each list has at most limit entries.
 	kept, unhealthy, ended, acknowledged, others []namedHealth
 
 	// A schedule counts as unlabelled until assignLabels gives it a label.

@@ -288,15 +288,15 @@ func distinct(list []string) []string {
 	return slices.Compact(list)
 }
 
-// voterSurvey sorts the voters that the responding members know by their condition. Unless stated
-// otherwise, the lists hold node IDs.
+// voterSurvey classifies the voters that the responding members know. The lists hold node IDs, and
+// moved adds the recorded Raft address to each.
 type voterSurvey struct {
 	total     int
 	reachable int // voters that can be reached, including the unchecked ones
 
 	unchecked []string // the Raft port is open, but the API has not responded
-	empty     []string // responds, but has another data directory than the recorded voter
-	moved     []string // responds, but not at its recorded Raft address, which follows the ID
+	empty     []string // responds, but its data directory is not the recorded voter's
+	moved     []string // responds, but not at its recorded Raft address
 	gone      []string // does not respond
 }
 

@@ -109,8 +109,10 @@ type logShipper struct {
 	options  archive.Options
 	result   archivedLog
 
-	appliedIndex uint64                     // the member's, when the latest read began
-	lastResponse *rowlockv1.ReadLogResponse // the latest response that read received
+	// appliedIndex is the member's applied index when the latest call of read began.
+	appliedIndex uint64
+	// lastResponse is the latest response that read received.
+	lastResponse *rowlockv1.ReadLogResponse
 }
 
 // run archives the entries up to the member's applied index, and fills in l.result.

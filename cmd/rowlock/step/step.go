@@ -85,7 +85,6 @@ func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	return err
 }
 
-// The names of flags that are registered and read in different functions.
 const (
 	shieldFlag = "shield"
 	finalFlag  = "final"

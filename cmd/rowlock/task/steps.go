@@ -166,7 +166,6 @@ func noteIdempotencyKeys(
 			"A step with a new name has a new key. To start over, enqueue a new task.")
 }
 
-// isArrivedSignal reports whether an entry records a signal that has arrived.
 func isArrivedSignal(entry *rowlockv1.JournalEntry) bool {
 	return entry.GetKind() == rowlockv1.JournalEntry_signal &&
 		entry.GetState() == rowlockv1.JournalEntry_done

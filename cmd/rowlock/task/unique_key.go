@@ -99,7 +99,7 @@ func (k *keyFlags) cancel(
 		return err
 	}
 
-	// The change has been made. This bulk only replays its results, to print them as for IDs.
+	// The request has been sent. Replaying its results prints them in the same form as for task IDs.
 	replay := func(context.Context, []string, string) ([]*rowlockv1.TaskResult, error) {
 		return resp.GetResults(), nil
 	}

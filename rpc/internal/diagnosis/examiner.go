@@ -115,7 +115,7 @@ func (e *Examiner) why(subject *task.Task) *pb.Reason {
 		return e.explain(subject)[0]
 	}
 
-	// A hold comes first: autoscalers ignore held tasks, so it may be why there are no workers.
+	// A hold comes first, because it may explain the lack of workers: autoscalers ignore held tasks.
 	if held := e.holdReasons(subject); len(held) > 0 {
 		return held[0]
 	}

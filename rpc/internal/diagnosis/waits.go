@@ -160,5 +160,5 @@ func (w *Waits) wasPostponed(retry *task.RunRetry) bool {
 	return ok && at == retry.FailedAt
 }
 
-// ledSince returns since when this member has known a leader.
+// ledSince returns the time since which this member has known a leader.
 func (w *Waits) ledSince() task.Time { return w.last.Load().led }
