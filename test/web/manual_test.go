@@ -230,6 +230,58 @@ func TestManualKeepsTextAnchorsAndLinks(t *testing.T) {
 	b.quiet(t)
 }
 
+func TestManualIsServedAsMarkdown(t *testing.T) {
+	root, output, err := buildManual(t, map[string]string{
+		"README.md":      "# Overview\n",
+		"docs/README.md": "# Contents\n\n## Q & A\n\n[a page](page.md)\n\n## Internals\n\n[design](design.md)\n",
+		"docs/page.md":   "# The `run` page\n\nIt has [code](../main.go#L1)\nand [a link](design.md). This is the rest.\n",
+		"docs/design.md": "# Design\n\n## Parts\n",
+		"main.go":        "package main\n",
+	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+
+	repository := strings.TrimSuffix(manual.Root, "docs/")
+	for file, want := range map[string]string{
+		"README.md":      "# Overview\n",
+		"docs/page.md":   "It has [code](" + repository + "main.go#L1)\nand [a link](design.md).",
+		"docs/page.html": `<link rel="alternate" type="text/markdown" href="/docs/page.md">`,
+		"llms.txt": "\n\n## Q & A\n\n- [The `run` page](/docs/page.md): It has code and a link.\n\n" +
+			"## Optional\n\n- [Design](/docs/design.md)\n",
+	} {
+		got, err := os.ReadFile(filepath.Join(root, "bin", "docs", file))
+		if err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("%s: got %q and error %v, want it to contain %q", file, got, err, want)
+		}
+	}
+}
+
+// TestManualIndexHasTheNavigation checks llms.txt of the site that `make docs` built.
+func TestManualIndexHasTheNavigation(t *testing.T) {
+	root := filepath.Join("..", "..")
+	site := filepath.Join(root, "bin", "docs")
+	index, err := os.ReadFile(filepath.Join(site, "llms.txt"))
+	must(t, err)
+
+	links := attributes(t, openManual(t, root, "/docs/"), ".VPSidebar a", "href")
+	if len(links) == 0 {
+		t.Fatal("the navigation is empty")
+	}
+	for _, link := range links {
+		page := strings.TrimSuffix(link, ".html") + ".md"
+		if strings.HasSuffix(link, "/") {
+			page = link + "README.md"
+		}
+		if !strings.Contains(string(index), "]("+page+")") {
+			t.Errorf("llms.txt lacks %s", page)
+		}
+		if _, err := os.Stat(filepath.Join(site, page)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestManualBuildFailsOnBrokenLink(t *testing.T) {
 	for _, link := range []string{"missing.go", "README.md#missing"} {
 		_, output, err := buildManual(t, map[string]string{

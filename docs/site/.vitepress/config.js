@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { slug } from "github-slugger";
 import { defineConfig } from "vitepress";
 import { checkAnchors, repository, resolveLinks, rewrite } from "./links.js";
+import { markdownLink, writeMarkdown } from "./markdown.js";
 import { navigation } from "./navigation.js";
 import { renderForSearch, terms } from "./search.js";
 import { tabs } from "./tabs.js";
@@ -28,6 +29,8 @@ const resolveVue = {
   },
 };
 
+const anchors = checkAnchors();
+
 export default defineConfig({
   title: "Rowlock",
   description: "A distributed task scheduler in one binary",
@@ -39,7 +42,12 @@ export default defineConfig({
   metaChunk: true, // Without it, every page has a copy of the navigation's data.
   rewrites: rewrite,
   ignoreDeadLinks: "localhostLinks",
-  ...checkAnchors(),
+  transformHead: ({ pageData }) => markdownLink(pageData.filePath),
+  transformHtml: anchors.transformHtml,
+  buildEnd(site) {
+    anchors.buildEnd();
+    writeMarkdown(site);
+  },
   markdown: {
     anchor: { slugify: slug },
     attrs: { disable: true }, // It would take text in braces for attributes.
