@@ -7,32 +7,33 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func withActivityFile(n *raftfsm.Config, c *Config) {
-	c.ActivityFile = filepath.Join(n.DataDir, "activity.log")
+func withActivityFile(c *rpctest.Config) {
+	path := filepath.Join(c.Node.DataDir, "activity.log")
+	rpctest.WithAPI(func(api *Config) { api.ActivityFile = path })(c)
 }
 
 // activityTotal returns the member's activity over seven days.
 func (m *member) activityTotal() *pb.ActivityTotal {
-	m.t.Helper()
-	a, err := pb.NewActivityServiceClient(m.conn).GetActivity(m.ctx(), &pb.GetActivityRequest{Seconds: 7 * 86400, IncludeCurrent: true})
-	m.check(err)
+	m.T.Helper()
+	a, err := pb.NewActivityServiceClient(m.Conn).GetActivity(m.Ctx(), &pb.GetActivityRequest{Seconds: 7 * 86400, IncludeCurrent: true})
+	m.Check(err)
 	return a.GetTotal()
 }
 
 func TestActivitySurvivesRestart(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for i := range uint64(3) {
 			m := startIn(t, dir, withActivityFile)
-			m.enqueue(some(5, "q")...)
+			m.Enqueue(rpctest.Some(5, "q")...)
 			if got := m.activityTotal().GetEnqueued(); got != 5*(i+1) {
 				t.Errorf("after %d restarts, %d tasks were enqueued, want %d", i, got, 5*(i+1))
 			}
-			m.stop()
+			m.Stop()
 		}
 	})
 }
@@ -40,17 +41,17 @@ func TestActivitySurvivesRestart(t *testing.T) {
 // TestActivitySurvivesRollingRestart restarts each of three members while the others accept tasks. The second member loses its history
 // file.
 func TestActivitySurvivesRollingRestart(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		var dirs []string
-		group := startGroup(t, 3, withActivityFile, func(n *raftfsm.Config, _ *Config) { dirs = append(dirs, n.DataDir) })
+		group := startGroup(t, 3, withActivityFile, func(c *rpctest.Config) { dirs = append(dirs, c.Node.DataDir) })
 		want := &pb.ActivityTotal{}
 		enqueue := func(m *member) {
-			m.enqueue(some(5, "q")...)
+			m.Enqueue(rpctest.Some(5, "q")...)
 			want.Enqueued += 5
 		}
 		agree := func() {
 			for _, m := range group {
-				m.until("the member has the whole history", func() bool { return proto.Equal(m.activityTotal(), want) })
+				m.Until("the member has the whole history", func() bool { return proto.Equal(m.activityTotal(), want) })
 			}
 		}
 		leader := group[0]
@@ -60,16 +61,16 @@ func TestActivitySurvivesRollingRestart(t *testing.T) {
 			old := group[i]
 			if old == leader {
 				leader = group[1]
-				old.check(old.node.Transfer(old.ctx(), leader.node.Status().NodeID))
-				leader.until("the new leader serves", leader.node.Serving)
+				old.Check(old.Node.Transfer(old.Ctx(), leader.Node.Status().NodeID))
+				leader.Until("the new leader serves", leader.Node.Serving)
 			}
-			self := old.node.Status()
-			old.stop()
+			self := old.Node.Status()
+			old.Stop()
 			if i == 1 {
 				os.Remove(old.server.cfg.ActivityFile)
 			}
 			enqueue(leader)
-			group[i] = startIn(t, dirs[i], withActivityFile, leader.joining(self.NodeID), func(n *raftfsm.Config, _ *Config) { n.RaftAddr = self.Address })
+			group[i] = startIn(t, dirs[i], withActivityFile, leader.Joining(self.NodeID), func(c *rpctest.Config) { c.Node.RaftAddr = self.Address })
 			enqueue(leader)
 		}
 		agree()

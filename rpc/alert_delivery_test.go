@@ -15,8 +15,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -37,10 +37,10 @@ func TestAlertIsRepeatedForAlertmanager(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		dead := uint64(0)
 		put := &pb.PutAlertRequest{Name: "a", Queues: []string{"mail"}, DeadLetters: &dead, Format: "alertmanager", Url: hook.URL}
-		m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put))
-		m.deadLetter("mail", m.session("mail"), "x")
+		m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
+		m.DeadLetter("mail", m.Session("mail"), "x")
 		for i := range 3 * time.Minute / alert.LookEvery {
-			m.look()
+			m.AwaitAlerts()
 			left := time.Until(time.Unix(endsAt.Load(), 0))
 			if want := 1 + int64(i*alert.LookEvery/time.Minute); got.Load() != want || left < 5*time.Minute {
 				t.Fatalf("got %d messages and an end in %s, want %d and at least 5 minutes", got.Load(), left, want)
@@ -49,37 +49,26 @@ func TestAlertIsRepeatedForAlertmanager(t *testing.T) {
 	})
 }
 
-// events removes and returns a hook's PagerDuty events, such as "trigger pager/schedule/nightly".
-func (h *hook) events() (list []string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, e := range h.received {
-		list = append(list, fmt.Sprint(e["event_action"], " ", strings.SplitN(fmt.Sprint(e["dedup_key"]), "/", 3)[2]))
-	}
-	h.received = nil
-	return list
-}
-
 // TestPagerDutyIncidentsAreResolved covers the incident of 0.4.0, a test, and more and larger causes than a record can hold.
 func TestPagerDutyIncidentsAreResolved(t *testing.T) {
-	h := newHook(t)
+	h := rpctest.NewHook(t)
 	simulateMember(t, func(t *testing.T, m *member) {
 		problems := m.fixProblems()
 		expect := func(count int, last ...string) {
 			t.Helper()
-			for begun := time.Now(); len(h.got()) == 0 && since(begun) <= resolveDelay; {
-				m.look()
+			for begun := time.Now(); len(h.Got()) == 0 && rpctest.Since(begun) <= rpctest.ResolveDelay; {
+				m.AwaitAlerts()
 			}
-			if got := h.events(); len(got) != count || !slices.Equal(got[count-len(last):], last) {
+			if got := h.Events(); len(got) != count || !slices.Equal(got[count-len(last):], last) {
 				t.Fatalf("got %q, want %d events that end with %q", got, count, last)
 			}
 		}
 		old := `{"schedules":["*"],"format":"pagerduty","url":"` + h.URL + `?routing_key=k","changed_at":"2026-12-27T10:00:00Z","causes":[` +
 			`{"queue":"q","condition":"schedule","value":1,"since":"2026-12-27T10:00:10Z","schedule":"old","verdict":"failing"}]}`
-		m.must(m.node.Propose(m.ctx(), &task.PutDocument{Space: task.SpaceAlert, Name: "a", Body: []byte(old)}))
+		m.Must(m.Node.Propose(m.Ctx(), &task.PutDocument{Space: task.SpaceAlert, Name: "a", Body: []byte(old)}))
 		expect(2, "trigger a/schedule/old", "resolve a")
 		expect(1, "resolve a/schedule/old")
-		m.must(pb.NewAlertServiceClient(m.conn).TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
+		m.Must(pb.NewAlertServiceClient(m.Conn).TestAlert(m.Ctx(), &pb.TestAlertRequest{Name: "a"}))
 		expect(1, "trigger a/test")
 		expect(1, "resolve a/test")
 		var list []alert.ScheduleProblem
@@ -97,56 +86,58 @@ func TestPagerDutyIncidentsAreResolved(t *testing.T) {
 
 // TestCauseThatStaysIsRepeated has a job that fails every ten seconds and then stays failed, and one that failed once.
 func TestCauseThatStaysIsRepeated(t *testing.T) {
-	pager, chat, plain := newHook(t), newHook(t), newHook(t)
-	simulate(t, func(t *testing.T) {
-		m := startExamined(t, withTTL(24*time.Hour), func(_ *raftfsm.Config, c *Config) { c.DashboardURL = "https://ops.test/rowlock/#/tasks" })
+	pager, chat, plain := rpctest.NewHook(t), rpctest.NewHook(t), rpctest.NewHook(t)
+	rpctest.Simulate(t, func(t *testing.T) {
+		var apiClock rpctest.SkewedClock
+		withDashboard := rpctest.WithAPI(func(c *Config) { c.DashboardURL = "https://ops.test/rowlock/#/tasks" })
+		m := start(t, rpctest.WithClock(&apiClock), rpctest.WithTTL(24*time.Hour), withDashboard)
 		for format, url := range map[string]string{"pagerduty": pager.URL + "?routing_key=k", "slack": chat.URL, "json": plain.URL} {
 			put := &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Queues: []string{"reports"}, Format: format, Url: url}
-			m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put))
+			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
 		}
-		session := m.session("reports")
+		session := m.Session("reports")
 		fail := func(name, text string) {
-			m.trigger(name)
-			m.kill(m.leaseNext(session), text)
-			m.look()
+			m.Trigger(name)
+			m.Kill(m.LeaseNext(session), text)
+			m.AwaitAlerts()
 		}
 		for _, name := range []string{"once", "often"} {
-			put := daily(name)
+			put := rpctest.Daily(name)
 			put.Spec.StartAt = timestamppb.New(time.Now().AddDate(0, 0, 1))
-			m.must(m.schedules().PutSchedule(m.ctx(), put))
+			m.Must(m.Schedules().PutSchedule(m.Ctx(), put))
 			fail(name, "the lock is held")
 		}
 		for i := range 7 {
 			fail("often", fmt.Sprint("error ", i))
 		}
 		time.Sleep(5 * time.Minute)
-		if last := fmt.Sprint(pager.got()[len(pager.got())-1]); !strings.Contains(last, "error 6") || !strings.Contains(last, "#/schedules/often") {
+		if last := fmt.Sprint(pager.Got()[len(pager.Got())-1]); !strings.Contains(last, "error 6") || !strings.Contains(last, "#/schedules/often") {
 			t.Errorf("the last event is %s, want the last error and a link", last)
 		}
 		const once, often = "trigger pagerduty/schedule/once", "trigger pagerduty/schedule/often"
 		expect := func(step string, messages int, events ...string) {
 			t.Helper()
-			if got := pager.events(); !slices.Equal(got, events) || len(chat.got()) != messages || len(plain.got()) != messages {
-				t.Fatalf("%s: got the events %q, and %d and %d messages, want %q and %d", step, got, len(chat.got()), len(plain.got()), events, messages)
+			if got := pager.Events(); !slices.Equal(got, events) || len(chat.Got()) != messages || len(plain.Got()) != messages {
+				t.Fatalf("%s: got the events %q, and %d and %d messages, want %q and %d", step, got, len(chat.Got()), len(plain.Got()), events, messages)
 			}
 		}
 		expect("the failures", 2, once, often, often, often, often)
 		for _, step := range []time.Duration{235 * time.Minute / 2, 220 * time.Minute / 2} {
-			m.ahead.Add(int64(step))
-			m.look()
+			apiClock.Ahead.Add(int64(step))
+			m.AwaitAlerts()
 			expect("within four hours", 2)
 		}
-		m.ahead.Add(int64(15 * time.Minute))
-		m.look()
-		m.look()
+		apiClock.Ahead.Add(int64(15 * time.Minute))
+		m.AwaitAlerts()
+		m.AwaitAlerts()
 		expect("after four hours", 3, once, often)
 
 		const details = "\nDetails: https://ops.test/rowlock/#/"
-		second := fmt.Sprint(chat.got()[1]["text"])
+		second := fmt.Sprint(chat.Got()[1]["text"])
 		if !strings.HasSuffix(second, "\n  https://ops.test/rowlock/#/schedules/often\nRowlock alert slack still fires for: schedule once"+details) {
 			t.Errorf("the second message is %q, want a link, and only the name of the first cause", second)
 		}
-		if got, want := chat.got()[2]["text"], "Rowlock alert slack still fires for: schedule once, schedule often"+details; got != want {
+		if got, want := chat.Got()[2]["text"], "Rowlock alert slack still fires for: schedule once, schedule often"+details; got != want {
 			t.Errorf("the reminder is %q, want %q", got, want)
 		}
 	})
@@ -154,35 +145,35 @@ func TestCauseThatStaysIsRepeated(t *testing.T) {
 
 // TestAbandonedIncidentsAreResolved checks that a receiver's incidents end when their alert is deleted or gets another receiver.
 func TestAbandonedIncidentsAreResolved(t *testing.T) {
-	first, second := newHook(t), newHook(t)
+	first, second := rpctest.NewHook(t), rpctest.NewHook(t)
 	simulateMember(t, func(t *testing.T, m *member) {
-		alerts := pb.NewAlertServiceClient(m.conn)
-		put := func(h *hook) {
-			m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", DeadLetters: new(uint64), Format: "pagerduty", Url: h.URL + "?routing_key=k"}))
+		alerts := pb.NewAlertServiceClient(m.Conn)
+		put := func(h *rpctest.Hook) {
+			m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "a", DeadLetters: new(uint64), Format: "pagerduty", Url: h.URL + "?routing_key=k"}))
 		}
-		expect := func(h *hook, want ...string) {
+		expect := func(h *rpctest.Hook, want ...string) {
 			t.Helper()
-			m.look()
-			if got := h.events(); !slices.Equal(got, want) {
+			m.AwaitAlerts()
+			if got := h.Events(); !slices.Equal(got, want) {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
-		m.deadLetter("q", m.session("q"), "x")
+		m.DeadLetter("q", m.Session("q"), "x")
 		put(first)
 		expect(first, "trigger a/dead_letters/q")
 		put(first)
 		expect(first)
 		put(second)
 		expect(first, "resolve a/dead_letters/q")
-		m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
+		m.Must(alerts.DeleteAlert(m.Ctx(), &pb.DeleteAlertRequest{Name: "a"}))
 		put(second)
 		expect(second, "trigger a/dead_letters/q", "resolve a/dead_letters/q", "trigger a/dead_letters/q")
 
-		m.must(alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
-		m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
-		second.broken.Store(true)
+		m.Must(alerts.TestAlert(m.Ctx(), &pb.TestAlertRequest{Name: "a"}))
+		m.Must(alerts.DeleteAlert(m.Ctx(), &pb.DeleteAlertRequest{Name: "a"}))
+		second.Broken.Store(true)
 		expect(second, "trigger a/test", "resolve a/dead_letters/q", "resolve a/test")
-		second.broken.Store(false)
+		second.Broken.Store(false)
 		expect(second, "resolve a/dead_letters/q", "resolve a/test")
 		expect(second)
 	})
@@ -202,65 +193,25 @@ func TestAbandonedIncidentsDoNotWaitForOtherReceivers(t *testing.T) {
 		select {
 		case <-both:
 			resolved.Add(1)
-		case <-time.After(testTimeout):
+		case <-time.After(rpctest.Timeout):
 		}
 	}))
 	t.Cleanup(hook.Close)
 	simulateMember(t, func(t *testing.T, m *member) {
-		alerts, names := pb.NewAlertServiceClient(m.conn), []string{"a", "b"}
-		m.deadLetter("q", m.session("q"), "x")
+		alerts, names := pb.NewAlertServiceClient(m.Conn), []string{"a", "b"}
+		m.DeadLetter("q", m.Session("q"), "x")
 		for _, name := range names {
-			m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: name, DeadLetters: new(uint64), Format: "pagerduty", Url: hook.URL + "?routing_key=" + name}))
+			m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: name, DeadLetters: new(uint64), Format: "pagerduty", Url: hook.URL + "?routing_key=" + name}))
 		}
-		m.look()
+		m.AwaitAlerts()
 		for _, name := range names {
-			m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: name}))
+			m.Must(alerts.DeleteAlert(m.Ctx(), &pb.DeleteAlertRequest{Name: name}))
 		}
-		m.look()
+		m.AwaitAlerts()
 		if got := resolved.Load(); got != 2 {
 			t.Errorf("got %d resolutions, want 2", got)
 		}
 	})
-}
-
-// fatedJob is a schedule with its own queue and worker.
-type fatedJob struct {
-	*member
-	name    string
-	session uint64
-	lease   *pb.LeasedTask
-}
-
-// do performs the actions in a script.
-func (j *fatedJob) do(script string) {
-	j.t.Helper()
-	for action := range strings.FieldsSeq(script) {
-		switch action {
-		case "connect":
-			j.session = j.member.session(j.name)
-		case "disconnect":
-			j.must(j.workers.CloseSession(j.ctx(), &pb.CloseSessionRequest{SessionId: j.session}))
-		case "down":
-			j.node.Sessions().SetPause(j.session, "the endpoint is failing", false)
-		case "up":
-			j.node.Sessions().SetPause(j.session, "", false)
-		case "trigger":
-			j.trigger(j.name)
-		case "start":
-			j.lease = j.leaseNext(j.session)
-		case "succeed":
-			j.completeWith(j.lease, nil)
-		case "fail":
-			j.kill(j.lease, "boom")
-		case "cancel":
-			j.cancelAll(j.lease.GetId())
-		case "another":
-			j.trigger(j.name)
-			j.completeWith(j.leaseNext(j.session), nil)
-		default:
-			j.t.Fatalf("unknown action %q", action)
-		}
-	}
 }
 
 // fate is what happens to a run in four stages: at once, after 90 seconds, before its deadline, and after it.
@@ -293,69 +244,69 @@ var fates = []fate{
 func TestEveryBadRunIsReportedOnce(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := newHook(t)
-			simulate(t, func(t *testing.T) { checkFates(t, h, rand.New(rand.NewPCG(seed, 0))) })
+			h := rpctest.NewHook(t)
+			rpctest.Simulate(t, func(t *testing.T) { checkFates(t, h, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }
 
-func checkFates(t *testing.T, h *hook, random *rand.Rand) {
-	var clock skewedClock
-	began, options := time.Now(), []memberOption{withTTL(time.Hour), func(n *raftfsm.Config, c *Config) { n.Now, c.Now = clock.now, clock.now }}
+func checkFates(t *testing.T, h *rpctest.Hook, random *rand.Rand) {
+	var clock rpctest.SkewedClock
+	began, options := time.Now(), []rpctest.Option{rpctest.WithTTL(time.Hour), func(c *rpctest.Config) { c.Node.Now, c.Now = clock.Now, clock.Now }}
 	m := start(t, options...)
-	m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{
+	m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), &pb.PutAlertRequest{
 		Name: "a", Schedules: []string{"*"}, Queues: []string{"job*"}, Format: "pagerduty", Url: h.URL + "?routing_key=k",
 	}))
-	jobs, due, order := make([]fatedJob, len(fates)), map[string]int{}, random.Perm(len(fates))
+	jobs, due, order := make([]rpctest.FatedJob, len(fates)), map[string]int{}, random.Perm(len(fates))
 	for _, i := range order {
 		name, declared := fmt.Sprint("job", i), random.IntN(2)
-		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 			Name: name, Task: &pb.NewTask{Queue: name, TimeoutSeconds: 7200}, Overlap: pb.Overlap_allow,
 			Spec:            &pb.ScheduleSpec{Expression: fmt.Sprintf("@every %dm", 10+random.IntN(10)), StartAt: timestamppb.New(began.AddDate(0, 0, 1))},
 			DeadlineSeconds: float64(declared * (600 + random.IntN(600))),
 		}))
-		jobs[i], due[name] = fatedJob{member: m, name: name}, fates[i].due[declared]
-		jobs[i].do("connect trigger")
+		jobs[i], due[name] = rpctest.FatedJob{Member: m.Member, Name: name}, fates[i].due[declared]
+		jobs[i].Do("connect trigger")
 	}
 	var got []string
 	failover := 1 + random.IntN(4)
 	for stage, seconds := range []time.Duration{0, 90, 60, 1500, 1, 180, 180} {
-		h.broken.Store(stage < 5 && random.IntN(3) == 0)
-		clock.ahead.Add(int64(seconds * time.Second))
+		h.Broken.Store(stage < 5 && random.IntN(3) == 0)
+		clock.Ahead.Add(int64(seconds * time.Second))
 		now := m.server.cfg.Now()
-		m.until("the cluster follows the clock", func() bool { return m.node.Now().After(now) })
+		m.Until("the cluster follows the clock", func() bool { return m.Node.Now().After(now) })
 		var followers []*member // only for one stage, because a jump of several clocks can move the leadership at any time
 		if stage == failover {
-			group := growGroup(t, m, 3, options...)
+			group := m.grow(3, options...)
 			m = m.handOver(group)
 			followers = slices.DeleteFunc(group, func(f *member) bool { return f == m })
 		}
 		for _, i := range order {
 			j := &jobs[i]
-			j.member = m
+			j.Member = m.Member
 			if stage < 4 {
-				j.do(fates[i].script[stage])
-			} else if health := m.health(j.name); stage == 4 && health.GetUnhealthy() {
+				j.Do(fates[i].script[stage])
+			} else if health := m.Health(j.Name); stage == 4 && health.GetUnhealthy() {
 				if health.GetVerdict() == "overdue" && health.GetTaskId() != "" {
-					m.cancelAll(health.GetTaskId())
+					m.CancelAll(health.GetTaskId())
 				}
-				j.do("another")
+				j.Do("another")
 			}
 		}
 		for _, f := range followers {
-			f.look() // it must send nothing
-			m.check(m.node.Remove(m.ctx(), f.node.Status().NodeID))
-			f.stop()
+			f.AwaitAlerts() // it must send nothing
+			m.Check(m.Node.Remove(m.Ctx(), f.Node.Status().NodeID))
+			f.Stop()
 		}
-		m.look()
-		events := h.events()
-		if h.broken.Load() {
+		m.AwaitAlerts()
+		events := h.Events()
+		if h.Broken.Load() {
 			continue
 		}
 		got = append(got, events...)
 		for name, from := range due {
 			if paged, want := slices.Contains(got, "trigger a/schedule/"+name), from >= 0 && stage >= from; paged != want {
-				t.Fatalf("stage %d: %s has been reported: got %t, want %t: %s", stage, name, paged, want, m.health(name).GetReason())
+				t.Fatalf("stage %d: %s has been reported: got %t, want %t: %s", stage, name, paged, want, m.Health(name).GetReason())
 			}
 		}
 	}

@@ -9,50 +9,39 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // putManual stores a schedule that runs only when it is triggered.
 func (m *member) putManual(name string, template *pb.NewTask) {
-	m.t.Helper()
+	m.T.Helper()
 	spec := &pb.ScheduleSpec{Expression: "@daily", StartAt: timestamppb.New(time.Now().AddDate(1, 0, 0))}
-	m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{Name: name, Spec: spec, Task: template}))
-}
-
-// texts removes and returns the texts of a hook's notifications.
-func (h *hook) texts() string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	var texts []string
-	for _, m := range h.received {
-		texts = append(texts, fmt.Sprint(m["text"]))
-	}
-	h.received = nil
-	return strings.Join(texts, "\n")
+	m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: name, Spec: spec, Task: template}))
 }
 
 // TestNewFailuresAreReportedBeyondTheLimits fills an alert's causes and then its groups. The leader restarts at each stage.
 func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
-	pager, chat, dir := newHook(t), newHook(t), t.TempDir()
-	simulate(t, func(t *testing.T) {
-		m := startIn(t, dir, withTTL(time.Hour))
+	pager, chat, dir := rpctest.NewHook(t), rpctest.NewHook(t), t.TempDir()
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := startIn(t, dir, rpctest.WithTTL(time.Hour))
 		restart := func() {
-			m.stop()
-			m = startIn(t, dir, withTTL(time.Hour))
+			m.Stop()
+			m = startIn(t, dir, rpctest.WithTTL(time.Hour))
 		}
-		sessions, queues := map[string]uint64{"sync": m.session("sync"), "pay": m.session("pay")}, map[string]string{}
+		sessions, queues := map[string]uint64{"sync": m.Session("sync"), "pay": m.Session("pay")}, map[string]string{}
 		fail := func(name, queue, text string) {
 			m.putManual(name, &pb.NewTask{Queue: queue})
-			m.trigger(name)
-			m.kill(m.leaseNext(sessions[queue]), text)
+			m.Trigger(name)
+			m.Kill(m.LeaseNext(sessions[queue]), text)
 			queues[name] = queue
 		}
 		open := map[string]bool{}
 		expect := func(step string, triggers int, says ...string) {
 			t.Helper()
-			m.look()
-			got, text := 0, chat.texts()
-			for _, e := range pager.events() {
+			m.AwaitAlerts()
+			got, text := 0, chat.Texts()
+			for _, e := range pager.Events() {
 				action, key, _ := strings.Cut(e, " ")
 				if delete(open, key); action == "trigger" {
 					got, open[key] = got+1, true
@@ -67,7 +56,7 @@ func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
 			fail(fmt.Sprint("customer-", 100+i), "sync", fmt.Sprintf("account %d has revoked the access", i))
 		}
 		for format, url := range map[string]string{"pagerduty": pager.URL + "?routing_key=k", "slack": chat.URL} {
-			m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Format: format, Url: url}))
+			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Format: format, Url: url}))
 		}
 		expect("an outage", 51, "sync: 5 more causes with the same error")
 		restart()
@@ -87,25 +76,25 @@ func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
 		fail("audit", "pay", "the ledger is locked")
 		expect("the summary is rate-limited", 0)
 		restart()
-		time.Sleep(resolveDelay)
+		time.Sleep(rpctest.ResolveDelay)
 		before := open["pagerduty/omitted"]
 		expect("a new summary", 1, "3 more causes, which exceed", "The newest: schedule audit", "the ledger is locked")
 		if !before || open["pagerduty/omitted"] || len(open) != 76 {
 			t.Errorf("got the incidents %v, want 76, with a new one for the summary", open)
 		}
 		restart()
-		time.Sleep(resolveDelay)
+		time.Sleep(rpctest.ResolveDelay)
 		expect("nothing is new", 0)
 
 		recovered := func(matches func(name string) bool) {
 			for name, queue := range queues {
 				if matches(name) {
-					m.trigger(name)
-					m.completeWith(m.leaseNext(sessions[queue]), nil)
+					m.Trigger(name)
+					m.CompleteWith(m.LeaseNext(sessions[queue]), nil)
 					delete(queues, name)
 				}
 			}
-			time.Sleep(resolveDelay + 30*time.Second)
+			time.Sleep(rpctest.ResolveDelay + 30*time.Second)
 		}
 		recovered(func(name string) bool { return strings.HasPrefix(name, "customer-1") })
 		expect("there is room again", 0, "no longer fires")

@@ -4,149 +4,92 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// hook is a webhook server that records its notifications. It uses a real socket, on which the sender checks the address, so a test must
-// start it outside its bubble. Fake time stands still during a request.
-type hook struct {
-	*httptest.Server
-	broken atomic.Bool
-
-	mu       sync.Mutex // guards received
-	received []map[string]any
-}
-
-func newHook(t *testing.T) *hook {
-	t.Helper()
-	h := &hook{}
-	h.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var m map[string]any
-		if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
-			t.Error(err)
-		}
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.received = append(h.received, m)
-		if h.broken.Load() {
-			w.WriteHeader(http.StatusInternalServerError)
-		}
-	}))
-	t.Cleanup(h.Close)
-	return h
-}
-
-func (h *hook) got() []map[string]any {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.received
-}
-
-// look waits until the member has evaluated its alerts once more, and has sent their notifications.
-func (m *member) look() {
-	time.Sleep(alert.LookEvery - time.Since(m.started)%alert.LookEvery + 100*time.Millisecond)
-	synctest.Wait()
-}
-
-// resolveDelay is how long a condition must be false before its cause is resolved.
-const resolveDelay = 2 * time.Minute
-
-// last returns the status of the newest notification, and the number of notifications.
-func (h *hook) last() (string, int) {
-	if len(h.got()) == 0 {
-		return "", 0
-	}
-	status, _ := h.got()[len(h.got())-1]["status"].(string)
-	return status, len(h.got())
-}
 
 // TestAlertFiresAndResolves checks that a webhook gets one notification when an alert starts firing for a queue and one when it is
 // resolved, even across a restart, and that a failed notification is resent.
 func TestAlertFiresAndResolves(t *testing.T) {
-	h, dir := newHook(t), t.TempDir()
-	simulate(t, func(t *testing.T) {
+	h, dir := rpctest.NewHook(t), t.TempDir()
+	rpctest.Simulate(t, func(t *testing.T) {
 		m := startIn(t, dir)
-		alerts := pb.NewAlertServiceClient(m.conn)
+		alerts := pb.NewAlertServiceClient(m.Conn)
 		dead := uint64(0)
 		put := &pb.PutAlertRequest{Name: "dead", Queues: []string{"mail*"}, DeadLetters: &dead, Url: h.URL + "/secret"}
-		response, err := alerts.PutAlert(m.ctx(), put)
+		response, err := alerts.PutAlert(m.Ctx(), put)
 		if err != nil || response.GetAlert().GetWebhook() != h.URL+"/…" {
 			t.Fatalf("got %v, error %v", response, err)
 		}
 		expect := func(step, want string, messages int) {
 			t.Helper()
-			m.look()
-			if status, n := h.last(); status != want || n != messages {
-				t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, status, messages, want, h.got())
+			m.AwaitAlerts()
+			if status, n := h.Last(); status != want || n != messages {
+				t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, status, messages, want, h.Got())
 			}
 		}
 		expect("nothing is wrong", "", 0)
-		m.deadLetter("other", m.session("other"), "x")
+		m.DeadLetter("other", m.Session("other"), "x")
 		expect("another queue's dead letter", "", 0)
-		ids := m.deadLetter("mail", m.session("mail"), "x")
+		ids := m.DeadLetter("mail", m.Session("mail"), "x")
 		expect("a dead letter", "firing", 1)
 		expect("the same", "firing", 1)
 		put.Url = "" // keep the current URL
-		m.must(alerts.PutAlert(m.ctx(), put))
+		m.Must(alerts.PutAlert(m.Ctx(), put))
 		expect("put again", "firing", 1)
-		m.stop()
+		m.Stop()
 		m = startIn(t, dir)
-		alerts = pb.NewAlertServiceClient(m.conn)
+		alerts = pb.NewAlertServiceClient(m.Conn)
 		expect("the next leader", "firing", 1)
 
-		h.broken.Store(true)
-		more := m.deadLetter("mail2", m.session("mail2"), "x")
+		h.Broken.Store(true)
+		more := m.DeadLetter("mail2", m.Session("mail2"), "x")
 		expect("a second queue", "firing", 2)
-		if got := m.metric("rowlock_alerts_undelivered"); got != 1 {
+		if got := m.Metric("rowlock_alerts_undelivered"); got != 1 {
 			t.Errorf("got %v undelivered alerts, want 1", got)
 		}
-		list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
+		list, err := alerts.ListAlerts(m.Ctx(), &pb.ListAlertsRequest{})
 		if err != nil || len(list.GetAlerts()) != 1 || !strings.Contains(list.GetAlerts()[0].GetProblem(), "500") || len(list.GetAlerts()[0].GetCauses()) != 2 {
 			t.Fatalf("got %v, error %v", list, err)
 		}
-		h.broken.Store(false)
+		h.Broken.Store(false)
 		expect("it is sent again", "firing", 3)
-		if h.got()[1]["id"] != h.got()[2]["id"] || h.got()[0]["id"] == h.got()[1]["id"] {
-			t.Errorf("the messages are %v, %v and %v", h.got()[0]["id"], h.got()[1]["id"], h.got()[2]["id"])
+		if h.Got()[1]["id"] != h.Got()[2]["id"] || h.Got()[0]["id"] == h.Got()[1]["id"] {
+			t.Errorf("the messages are %v, %v and %v", h.Got()[0]["id"], h.Got()[1]["id"], h.Got()[2]["id"])
 		}
 
-		m.delete(ids...)
-		time.Sleep(resolveDelay - 2*alert.LookEvery)
+		m.Delete(ids...)
+		time.Sleep(rpctest.ResolveDelay - 2*alert.LookEvery)
 		expect("it may come back", "firing", 3)
 		expect("one cause is over", "firing", 4)
 		want := "Rowlock alert dead no longer fires for:\n- dead_letters mail\nRowlock alert dead still fires:\n- mail2: 1 dead letters"
-		if got := h.got()[3]["text"]; got != want {
+		if got := h.Got()[3]["text"]; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		m.delete(more...)
-		time.Sleep(resolveDelay - alert.LookEvery)
+		m.Delete(more...)
+		time.Sleep(rpctest.ResolveDelay - alert.LookEvery)
 		expect("it is over", "resolved", 5)
 		expect("and stays so", "resolved", 5)
-		if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); err != nil {
+		if _, err := alerts.TestAlert(m.Ctx(), &pb.TestAlertRequest{Name: "dead"}); err != nil {
 			t.Error(err)
 		}
-		if status, n := h.last(); status != "test" || n != 6 {
+		if status, n := h.Last(); status != "test" || n != 6 {
 			t.Errorf("the last of %d messages says %q", n, status)
 		}
-		if _, err := alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "dead"}); err != nil {
+		if _, err := alerts.DeleteAlert(m.Ctx(), &pb.DeleteAlertRequest{Name: "dead"}); err != nil {
 			t.Error(err)
 		}
-		if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); status.Code(err) != codes.NotFound {
+		if _, err := alerts.TestAlert(m.Ctx(), &pb.TestAlertRequest{Name: "dead"}); status.Code(err) != codes.NotFound {
 			t.Errorf("an alert that was deleted: %v, want NotFound", err)
 		}
 	})
@@ -154,28 +97,28 @@ func TestAlertFiresAndResolves(t *testing.T) {
 
 // TestAlertConditions checks the age and failure rate conditions. The failure rate requires a minimum number of attempts.
 func TestAlertConditions(t *testing.T) {
-	h := newHook(t)
+	h := rpctest.NewHook(t)
 	simulateMember(t, func(t *testing.T, m *member) {
-		alerts := pb.NewAlertServiceClient(m.conn)
+		alerts := pb.NewAlertServiceClient(m.Conn)
 		age, rate := 60.0, 0.5
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", AgeSeconds: &age, FailureRate: &rate, Url: h.URL}))
+		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "a", AgeSeconds: &age, FailureRate: &rate, Url: h.URL}))
 		poll := func(want int) {
 			t.Helper()
-			m.look()
-			if _, n := h.last(); n != want {
-				t.Fatalf("%d messages, want %d: %v", n, want, h.got())
+			m.AwaitAlerts()
+			if _, n := h.Last(); n != want {
+				t.Fatalf("%d messages, want %d: %v", n, want, h.Got())
 			}
 		}
-		m.enqueue(some(1, "old")...)
+		m.Enqueue(rpctest.Some(1, "old")...)
 		time.Sleep(time.Minute - alert.LookEvery)
 		poll(0)
 		poll(1)
-		session := m.session("fails")
-		m.deadLetter("fails", session, "1", "2", "3")
+		session := m.Session("fails")
+		m.DeadLetter("fails", session, "1", "2", "3")
 		poll(1)
-		m.deadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		m.DeadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
 		poll(2)
-		causes, _ := json.Marshal(h.got()[1]["causes"])
+		causes, _ := json.Marshal(h.Got()[1]["causes"])
 		if !strings.Contains(string(causes), `"failure_rate/fails"`) || !strings.Contains(string(causes), `"age_seconds/old"`) {
 			t.Errorf("it fires for %s", causes)
 		}
@@ -184,9 +127,9 @@ func TestAlertConditions(t *testing.T) {
 
 // TestInvalidAlertsAreRejected checks that errors name the invalid field and do not quote the URL's secret.
 func TestInvalidAlertsAreRejected(t *testing.T) {
-	h := newHook(t)
+	h := rpctest.NewHook(t)
 	simulateMember(t, func(t *testing.T, m *member) {
-		alerts := pb.NewAlertServiceClient(m.conn)
+		alerts := pb.NewAlertServiceClient(m.Conn)
 		rate, age, dead := 5.0, 1.0, uint64(1)
 		for want, req := range map[string]*pb.PutAlertRequest{
 			"name":         {DeadLetters: &dead, Url: h.URL + "/secret"},
@@ -198,7 +141,7 @@ func TestInvalidAlertsAreRejected(t *testing.T) {
 			"format":       {Name: "a", DeadLetters: &dead, Format: "xml", Url: h.URL + "/secret"},
 			"queues":       {Name: "a", DeadLetters: &dead, Queues: []string{"a b"}, Url: h.URL + "/secret"},
 		} {
-			_, err := alerts.PutAlert(m.ctx(), req)
+			_, err := alerts.PutAlert(m.Ctx(), req)
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 				t.Errorf("%s: %v", want, err)
 			}
@@ -208,14 +151,14 @@ func TestInvalidAlertsAreRejected(t *testing.T) {
 
 // TestBackupAlert checks that broken backups fire the alerts that cover all queues, and that an unknown verdict does not resolve them.
 func TestBackupAlert(t *testing.T) {
-	all, some := newHook(t), newHook(t)
-	simulate(t, func(t *testing.T) {
+	all, some := rpctest.NewHook(t), rpctest.NewHook(t)
+	rpctest.Simulate(t, func(t *testing.T) {
 		var backups atomic.Pointer[BackupStatus]
 		backups.Store(&BackupStatus{})
-		m := start(t, func(_ *raftfsm.Config, c *Config) { c.Backups = func() BackupStatus { return *backups.Load() } })
-		alerts := pb.NewAlertServiceClient(m.conn)
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", Schedules: []string{"*"}, Url: all.URL}))
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "some", Schedules: []string{"*"}, Queues: []string{"mail"}, Url: some.URL}))
+		m := start(t, rpctest.WithAPI(func(c *Config) { c.Backups = func() BackupStatus { return *backups.Load() } }))
+		alerts := pb.NewAlertServiceClient(m.Conn)
+		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "all", Schedules: []string{"*"}, Url: all.URL}))
+		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "some", Schedules: []string{"*"}, Queues: []string{"mail"}, Url: some.URL}))
 		working := BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Hour}
 		for i, step := range []struct {
 			backups  BackupStatus
@@ -229,48 +172,48 @@ func TestBackupAlert(t *testing.T) {
 			{BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Minute}, 3, "A backup is due every 1m"},
 		} {
 			backups.Store(&step.backups)
-			time.Sleep(resolveDelay)
-			m.look()
-			if n := len(all.got()); n != step.messages || n > 0 && !strings.Contains(fmt.Sprint(all.got()[n-1]["text"]), step.text) {
-				t.Fatalf("step %d: got %v, want %d messages, the last with %q", i, all.got(), step.messages, step.text)
+			time.Sleep(rpctest.ResolveDelay)
+			m.AwaitAlerts()
+			if n := len(all.Got()); n != step.messages || n > 0 && !strings.Contains(fmt.Sprint(all.Got()[n-1]["text"]), step.text) {
+				t.Fatalf("step %d: got %v, want %d messages, the last with %q", i, all.Got(), step.messages, step.text)
 			}
 		}
-		if len(some.got()) != 0 {
-			t.Errorf("an alert for one queue got %v, want nothing", some.got())
+		if len(some.Got()) != 0 {
+			t.Errorf("an alert for one queue got %v, want nothing", some.Got())
 		}
 	})
 }
 
 // TestNotificationListsCurrentCauses checks that a notification omits repaired schedules, and has one cause for each of the others.
 func TestNotificationListsCurrentCauses(t *testing.T) {
-	h := newHook(t)
-	simulate(t, func(t *testing.T) {
-		m := start(t, withTTL(time.Hour))
-		alerts := pb.NewAlertServiceClient(m.conn)
+	h := rpctest.NewHook(t)
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithTTL(time.Hour))
+		alerts := pb.NewAlertServiceClient(m.Conn)
 		problems := m.fixProblems()
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Url: h.URL}))
-		session := m.session("reports")
+		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Url: h.URL}))
+		session := m.Session("reports")
 		fail := func(name string) {
-			m.trigger(name)
-			m.kill(m.leaseNext(session), "boom")
+			m.Trigger(name)
+			m.Kill(m.LeaseNext(session), "boom")
 		}
 		for _, name := range []string{"a", "b"} {
-			m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
+			m.Must(m.Schedules().PutSchedule(m.Ctx(), rpctest.Daily(name)))
 		}
 		expect := func(want string) {
 			t.Helper()
-			m.look()
+			m.AwaitAlerts()
 			var last struct{ Causes []alert.Cause }
-			text, _ := json.Marshal(h.got()[len(h.got())-1])
-			m.check(json.Unmarshal(text, &last))
+			text, _ := json.Marshal(h.Got()[len(h.Got())-1])
+			m.Check(json.Unmarshal(text, &last))
 			if len(last.Causes) != 1 || last.Causes[0].Schedule+" "+last.Causes[0].Verdict != want {
 				t.Fatalf("got the causes %+v, want only %s", last.Causes, want)
 			}
 		}
 		fail("a")
 		expect("a failing")
-		m.trigger("a")
-		m.completeWith(m.leaseNext(session), nil)
+		m.Trigger("a")
+		m.CompleteWith(m.LeaseNext(session), nil)
 		fail("b")
 		expect("b failing")
 		for _, verdict := range []string{"stopped", "failing"} {
@@ -288,7 +231,7 @@ type fixedProblems struct {
 
 // fixProblems must be called before the first alert is created.
 func (m *member) fixProblems() *fixedProblems {
-	f := &fixedProblems{real: m.scheduleWatch()}
+	f := &fixedProblems{real: m.server.metrics.schedules.watch}
 	m.server.alerts.WatchSchedules(f)
 	return f
 }

@@ -12,8 +12,8 @@ import (
 
 func TestReadLog(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := pb.NewArchiveServiceClient(m.conn)
-		all, err := c.ReadLog(m.ctx(), &pb.ReadLogRequest{})
+		c := pb.NewArchiveServiceClient(m.Conn)
+		all, err := c.ReadLog(m.Ctx(), &pb.ReadLogRequest{})
 		if err != nil || len(all.GetEntries()) == 0 {
 			t.Fatalf("%d entries: %v", len(all.GetEntries()), err)
 		}
@@ -26,7 +26,7 @@ func TestReadLog(t *testing.T) {
 		if last.GetIndex() < all.GetAppliedIndex() || all.GetTimeline() != "0000000000000000" || all.GetClusterId() == "" || all.GetNodeId() != "n1" {
 			t.Errorf("%d up to %d, timeline %q, cluster %q, node %q", last.GetIndex(), all.GetAppliedIndex(), all.GetTimeline(), all.GetClusterId(), all.GetNodeId())
 		}
-		one, err := c.ReadLog(m.ctx(), &pb.ReadLogRequest{AfterIndex: 1, AfterTerm: all.GetEntries()[0].GetTerm(), MaxBytes: 1, ClusterId: all.GetClusterId(), Timeline: all.GetTimeline()})
+		one, err := c.ReadLog(m.Ctx(), &pb.ReadLogRequest{AfterIndex: 1, AfterTerm: all.GetEntries()[0].GetTerm(), MaxBytes: 1, ClusterId: all.GetClusterId(), Timeline: all.GetTimeline()})
 		if err != nil || len(one.GetEntries()) == 0 || one.GetEntries()[0].GetIndex() != 2 {
 			t.Errorf("after entry 1: got %v, error %v; want entry 2 first", one.GetEntries(), err)
 		}
@@ -42,7 +42,7 @@ func TestReadLog(t *testing.T) {
 			"other cluster":  {&pb.ReadLogRequest{ClusterId: "x"}, codes.FailedPrecondition, "not x"},
 			"other timeline": {&pb.ReadLogRequest{Timeline: "0000000000000001"}, codes.FailedPrecondition, "full backup"},
 		} {
-			_, err := c.ReadLog(m.ctx(), x.req)
+			_, err := c.ReadLog(m.Ctx(), x.req)
 			if s := status.Convert(err); s.Code() != x.code || !strings.Contains(s.Message(), x.text) {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -52,18 +52,18 @@ func TestReadLog(t *testing.T) {
 
 func TestNoteArchived(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := pb.NewArchiveServiceClient(m.conn)
+		c := pb.NewArchiveServiceClient(m.Conn)
 		for _, index := range []uint64{2, 1, 2} {
-			if _, err := c.NoteArchived(m.ctx(), &pb.NoteArchivedRequest{Index: index}); err != nil {
+			if _, err := c.NoteArchived(m.Ctx(), &pb.NoteArchivedRequest{Index: index}); err != nil {
 				t.Errorf("%d: %v", index, err)
 			}
 		}
 		for _, index := range []uint64{0, 1 << 40} {
-			if _, err := c.NoteArchived(m.ctx(), &pb.NoteArchivedRequest{Index: index}); status.Code(err) != codes.InvalidArgument {
+			if _, err := c.NoteArchived(m.Ctx(), &pb.NoteArchivedRequest{Index: index}); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%d: %v, want InvalidArgument", index, err)
 			}
 		}
-		if a, _ := m.node.Archive(); a.Index != 2 {
+		if a, _ := m.Node.Archive(); a.Index != 2 {
 			t.Errorf("archived up to %d, want 2", a.Index)
 		}
 	})

@@ -13,51 +13,52 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // TestAuditRecordsActions checks that the audit log records who did what, over gRPC, HTTP and forwarding, and that it contains no secrets.
 func TestAuditRecordsActions(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		lead, follower := group[0], group[1]
 		const secret = "s3cr3t-in-a-payload"
-		made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(withToken(lead.ctx(), root), &pb.CreateTokenRequest{Name: "ada", Grants: []*pb.Grant{{Role: "operator"}}})
-		lead.check(err)
-		ada := withToken(lead.ctx(), made.GetSecret())
-		enqueued, err := lead.tasks.Enqueue(ada, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing", Payload: []byte(`"` + secret + `"`), DelaySeconds: 3600}}})
-		lead.check(err)
+		made, err := pb.NewAccessServiceClient(lead.Conn).CreateToken(rpctest.WithToken(lead.Ctx(), root), &pb.CreateTokenRequest{Name: "ada", Grants: []*pb.Grant{{Role: "operator"}}})
+		lead.Check(err)
+		ada := rpctest.WithToken(lead.Ctx(), made.GetSecret())
+		enqueued, err := lead.Tasks.Enqueue(ada, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing", Payload: []byte(`"` + secret + `"`), DelaySeconds: 3600}}})
+		lead.Check(err)
 		id := enqueued.GetResults()[0].GetTaskId()
 		why := metadata.AppendToOutgoingContext(ada, access.ReasonHeader, "für Köln")
-		lead.must(follower.queues.PauseQueue(why, &pb.PauseQueueRequest{Name: "billing"}))
-		response := follower.request(http.MethodPost, "/v1/queues/billing:resume", "{}", "Authorization", "Bearer "+made.GetSecret(), "Rowlock-Reason", "über HTTP")
+		lead.Must(follower.Queues.PauseQueue(why, &pb.PauseQueueRequest{Name: "billing"}))
+		response := follower.Request(http.MethodPost, "/v1/queues/billing:resume", "{}", "Authorization", "Bearer "+made.GetSecret(), "Rowlock-Reason", "über HTTP")
 		if response.StatusCode != http.StatusOK {
 			t.Fatal(response)
 		}
-		lead.must(lead.tasks.CancelTasks(ada, &pb.CancelTasksRequest{Ids: []string{id}}))
-		started, err := pb.NewOperationServiceClient(follower.conn).StartOperation(ada, &pb.StartOperationRequest{
+		lead.Must(lead.Tasks.CancelTasks(ada, &pb.CancelTasksRequest{Ids: []string{id}}))
+		started, err := pb.NewOperationServiceClient(follower.Conn).StartOperation(ada, &pb.StartOperationRequest{
 			Action: pb.Operation_delete, Selection: &pb.Selection{Queue: "billing", Where: `payload == "` + secret + `"`}, RequestId: "once",
 		})
-		lead.check(err)
-		_, err = pb.NewOperationServiceClient(follower.conn).StartOperation(ada, &pb.StartOperationRequest{ // a retry
+		lead.Check(err)
+		_, err = pb.NewOperationServiceClient(follower.Conn).StartOperation(ada, &pb.StartOperationRequest{ // a retry
 			Action: pb.Operation_delete, Selection: &pb.Selection{Queue: "billing", Where: `payload == "` + secret + `"`}, RequestId: "once",
 		})
 		if err != nil {
 			t.Fatal(started, err)
 		}
-		if _, err := lead.queues.PurgeQueue(ada, &pb.PurgeQueueRequest{Name: "none"}); err == nil {
+		if _, err := lead.Queues.PurgeQueue(ada, &pb.PurgeQueueRequest{Name: "none"}); err == nil {
 			t.Fatal("a queue that isn't there was purged")
 		}
-		backup, err := pb.NewBackupServiceClient(follower.conn).SaveBackup(withToken(follower.ctx(), root), &pb.SaveBackupRequest{})
-		lead.check(err)
+		backup, err := pb.NewBackupServiceClient(follower.Conn).SaveBackup(rpctest.WithToken(follower.Ctx(), root), &pb.SaveBackupRequest{})
+		lead.Check(err)
 		for err == nil {
 			_, err = backup.Recv()
 		}
 		var got []string
-		lead.until("all of it is recorded", func() bool {
-			list, err := pb.NewAccessServiceClient(follower.conn).ListAudit(withToken(lead.ctx(), root), &pb.ListAuditRequest{After: new(uint64)})
-			lead.check(err)
+		lead.Until("all of it is recorded", func() bool {
+			list, err := pb.NewAccessServiceClient(follower.Conn).ListAudit(rpctest.WithToken(lead.Ctx(), root), &pb.ListAuditRequest{After: new(uint64)})
+			lead.Check(err)
 			got = nil
 			for _, r := range list.GetRecords() {
 				outcome := "done"
@@ -65,7 +66,7 @@ func TestAuditRecordsActions(t *testing.T) {
 					outcome = "failed"
 				}
 				got = append(got, fmt.Sprintf("%s %s %s %d [%s] %s", r.GetWho(), r.GetAction(), r.GetTarget(), r.GetChanged(), r.GetReason(), outcome))
-				if !strings.HasPrefix(lead.server.APIAddr(), r.GetFrom()+":") {
+				if !strings.HasPrefix(lead.Server.APIAddr(), r.GetFrom()+":") {
 					t.Errorf("%s came from %q", r.GetAction(), r.GetFrom())
 				}
 				if text := r.String(); strings.Contains(text, secret) || strings.Contains(text, strings.TrimPrefix(made.GetSecret(), "rowlock_")[11:]) {
@@ -75,7 +76,7 @@ func TestAuditRecordsActions(t *testing.T) {
 			return len(got) >= 8
 		})
 		want := []string{
-			"bootstrap join cluster n2, address " + follower.node.Status().Address + " 0 [] done",
+			"bootstrap join cluster n2, address " + follower.Node.Status().Address + " 0 [] done",
 			"bootstrap create token ada 1 [] done",
 			"ada pause queue billing 1 [für Köln] done",
 			"ada resume queue billing 1 [über HTTP] done",
@@ -87,7 +88,7 @@ func TestAuditRecordsActions(t *testing.T) {
 		if strings.Join(got, "\n") != strings.Join(want, "\n") {
 			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
-		list, err := pb.NewAccessServiceClient(lead.conn).ListAudit(withToken(lead.ctx(), root), &pb.ListAuditRequest{Action: "PURGE", Target: "none", Limit: 1})
+		list, err := pb.NewAccessServiceClient(lead.Conn).ListAudit(rpctest.WithToken(lead.Ctx(), root), &pb.ListAuditRequest{Action: "PURGE", Target: "none", Limit: 1})
 		if err != nil || len(list.GetRecords()) != 1 || list.GetRecords()[0].GetWho() != "ada" {
 			t.Errorf("who purged the queue: %v, %v", list, err)
 		}
@@ -97,14 +98,14 @@ func TestAuditRecordsActions(t *testing.T) {
 // TestAuditOfRequestWithoutCommands checks that a request that proposes no command still gets an audit record, and that the leader keeps
 // running.
 func TestAuditOfRequestWithoutCommands(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(task.LevelCorrected))
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelCorrected))
 		const none = "000000000000Z"
-		out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: none, Payload: []byte("1")}}})
+		out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: none, Payload: []byte("1")}}})
 		if err != nil || out.GetResults()[0].GetError().GetReason() != "not_found" {
 			t.Fatal(out, err)
 		}
-		list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{After: new(uint64)})
+		list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{After: new(uint64)})
 		if err != nil || len(list.GetRecords()) != 1 || list.GetRecords()[0].GetTarget() != "task "+none {
 			t.Errorf("the audit has %v, %v", list.GetRecords(), err)
 		}
@@ -113,15 +114,15 @@ func TestAuditOfRequestWithoutCommands(t *testing.T) {
 
 // TestAuditOfFinishedTasks checks that retrying or deleting a finished task has one record, also if the request is repeated.
 func TestAuditOfFinishedTasks(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(task.LevelCorrected))
-		ids := m.enqueue(&pb.NewTask{Queue: "mail"})
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}))
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelCorrected))
+		ids := m.Enqueue(&pb.NewTask{Queue: "mail"})
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids}))
 		for range 2 {
-			m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: ids, RequestId: "again"}))
+			m.Must(m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: ids, RequestId: "again"}))
 		}
-		m.delete(ids...)
-		list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{After: new(uint64)})
+		m.Delete(ids...)
+		list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{After: new(uint64)})
 		if err != nil || len(list.GetRecords()) != 2 {
 			t.Fatalf("the audit log has %v, %v; want two records", list.GetRecords(), err)
 		}
@@ -135,9 +136,9 @@ func TestAuditOfFinishedTasks(t *testing.T) {
 
 // auditCounts returns the changes and errors of the audit records for an action.
 func (m *member) auditCounts(action string) (counts []string) {
-	m.t.Helper()
-	list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{Action: action, After: new(uint64)})
-	m.check(err)
+	m.T.Helper()
+	list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{Action: action, After: new(uint64)})
+	m.Check(err)
 	for _, r := range list.GetRecords() {
 		counts = append(counts, cmp.Or(r.GetError(), fmt.Sprint(r.GetChanged())))
 	}
@@ -152,9 +153,9 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 				t.Errorf("%s: the audit log counts %q, want %q", action, got, want)
 			}
 		}
-		ids := m.enqueue(some(301, "q")...)
-		m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 1}) // the first correction is refused
-		m.cancelAll(ids[300])                                             // and the last one enqueues a copy
+		ids := m.Enqueue(rpctest.Some(301, "q")...)
+		m.Lease(&pb.LeaseRequest{SessionId: m.Session("q"), MaxTasks: 1}) // the first correction is refused
+		m.CancelAll(ids[300])                                             // and the last one enqueues a copy
 		for range 2 {
 			m.correctPayload("once", ids[1:]...)
 		}
@@ -166,13 +167,13 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 		for _, id := range ids[1:13] {
 			large.Corrections = append(large.Corrections, &pb.Correction{Id: id, Payload: make([]byte, 100<<10)})
 		}
-		m.must(m.tasks.EditTasks(m.ctx(), large))
+		m.Must(m.Tasks.EditTasks(m.Ctx(), large))
 		expect("edit", "2", "2", "2", "2", "2", "2")
 
-		m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: []string{"00000000000ZZ"}, RequestId: "missing"}))
+		m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: []string{"00000000000ZZ"}, RequestId: "missing"}))
 		expect("delete", task.NotLive.Err().Error())
 
-		foreign := m.get(ids[20])
+		foreign := m.Get(ids[20])
 		foreign.Id = "0000000ZZZZZZ" // the cluster must advance its counters first
 		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{foreign}})
 		expect("import", "1")
@@ -181,20 +182,20 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 
 func TestAuditFindsEveryNamedTask(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		all := m.enqueue(slices.Concat(some(600, "billing"), some(2, "mail"))...)
+		all := m.Enqueue(slices.Concat(rpctest.Some(600, "billing"), rpctest.Some(2, "mail"))...)
 		var named []string
 		for i := 0; i < len(all); i += 2 {
 			named = append(named, all[i])
 		}
-		m.cancelAll(all[600]) // the only named task in its queue has finished
+		m.CancelAll(all[600]) // the only named task in its queue has finished
 		m.correctPayload("", named...)
-		m.must(m.tasks.MoveTasks(m.ctx(), &pb.MoveTasksRequest{Ids: named[:10], Queue: "later"}))
+		m.Must(m.Tasks.MoveTasks(m.Ctx(), &pb.MoveTasksRequest{Ids: named[:10], Queue: "later"}))
 		for target, want := range map[string]string{
 			all[300]: "correct", "task " + all[598]: "correct", strings.ToLower(all[600]): "correct", all[18]: "correct move",
 			"billing": "correct move", "mail": "correct", "later": "move", all[301]: "", "ids:": "",
 		} {
-			list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{Target: target, After: new(uint64)})
-			m.check(err)
+			list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{Target: target, After: new(uint64)})
+			m.Check(err)
 			var got []string
 			for _, r := range list.GetRecords() {
 				got = append(got, strings.TrimSuffix(r.GetAction(), " tasks"))

@@ -14,13 +14,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/members"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
-func (m *member) backups() pb.BackupServiceClient { return pb.NewBackupServiceClient(m.conn) }
+func (m *member) backups() pb.BackupServiceClient { return pb.NewBackupServiceClient(m.Conn) }
 
 // saved holds the contents of a backup stream.
 type saved struct {
@@ -31,12 +31,12 @@ type saved struct {
 
 // save takes a backup.
 func (m *member) save() saved {
-	m.t.Helper()
-	stream, err := m.backups().SaveBackup(m.ctx(), &pb.SaveBackupRequest{})
-	m.check(err)
-	out := saved{path: filepath.Join(m.t.TempDir(), "image")}
+	m.T.Helper()
+	stream, err := m.backups().SaveBackup(m.Ctx(), &pb.SaveBackupRequest{})
+	m.Check(err)
+	out := saved{path: filepath.Join(m.T.TempDir(), "image")}
 	f, err := os.Create(out.path)
-	m.check(err)
+	m.Check(err)
 	defer f.Close()
 	for {
 		response, err := stream.Recv()
@@ -44,28 +44,28 @@ func (m *member) save() saved {
 		case errors.Is(err, io.EOF):
 			return out
 		case err != nil:
-			m.t.Fatal(err)
+			m.T.Fatal(err)
 		case response.GetHeader() != nil:
 			out.header = response.GetHeader()
 		case response.GetVerdict() != nil:
 			out.verdict = response.GetVerdict()
 		default:
-			m.must(f.Write(response.GetData()))
+			m.Must(f.Write(response.GetData()))
 		}
 	}
 }
 
 // TestSaveBackup takes a backup from each of two members. Each sends its own state, and both agree on its hash.
 func TestSaveBackup(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 2)
 		for range 3 {
-			group[0].enqueue(&pb.NewTask{Queue: "mail"})
+			group[0].Enqueue(&pb.NewTask{Queue: "mail"})
 		}
 		for i, m := range group {
-			m.until("all tasks are here", func() bool {
+			m.Until("all tasks are here", func() bool {
 				var live uint64
-				m.node.Machine(func(x *task.Machine) { live = x.LiveTasks() })
+				m.Node.Machine(func(x *task.Machine) { live = x.LiveTasks() })
 				return live == 3
 			})
 			got := m.save()
@@ -86,27 +86,27 @@ func TestSaveBackup(t *testing.T) {
 // TestConcurrentBackupsAreLimited checks the limit on a member's concurrent backups, and that a disconnected client frees its slot and
 // leaves no file.
 func TestConcurrentBackupsAreLimited(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		var dir string
-		m := start(t, func(n *raftfsm.Config, _ *Config) { dir = n.DataDir })
+		m := start(t, func(c *rpctest.Config) { dir = c.Node.DataDir })
 		payload := make([]byte, 0, 200<<10) // incompressible; together they exceed the flow control window
 		for i := 0; len(payload) < 200<<10; i++ {
 			payload = fmt.Appendf(payload, "%08x", crc32.ChecksumIEEE([]byte{byte(i), byte(i >> 8)}))
 		}
 		for range 60 {
-			m.enqueue(&pb.NewTask{Queue: "mail", Payload: payload})
+			m.Enqueue(&pb.NewTask{Queue: "mail", Payload: payload})
 		}
-		ctx, cancel := context.WithCancel(m.ctx())
+		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()
 		for range maxBackups {
 			stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
-			m.check(err)
+			m.Check(err)
 			if first, err := stream.Recv(); err != nil || first.GetHeader().GetSize() < 2*members.Window {
 				t.Fatalf("got %v, error %v", first, err)
 			}
 		}
 		refused := func() error {
-			ctx, cancel := context.WithCancel(m.ctx())
+			ctx, cancel := context.WithCancel(m.Ctx())
 			defer cancel()
 			stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
 			if err == nil {
@@ -118,13 +118,13 @@ func TestConcurrentBackupsAreLimited(t *testing.T) {
 			t.Errorf("one too many: %v", err)
 		}
 		cancel()
-		m.until("the places are free again", func() bool { return len(m.server.backups.slots) == 0 })
+		m.Until("the places are free again", func() bool { return len(m.server.backups.slots) == 0 })
 		if got := m.save(); !got.verdict.GetAgreed() {
 			t.Errorf("verdict %v", got.verdict)
 		}
-		m.until("no temporary files remain", func() bool {
+		m.Until("no temporary files remain", func() bool {
 			left, err := os.ReadDir(filepath.Join(dir, "incoming"))
-			m.check(err)
+			m.Check(err)
 			return len(left) == 0
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -16,16 +17,16 @@ import (
 const missingID = "0ZZZZZZZZZZZZ"
 
 func (m *member) createBatch(req *pb.CreateBatchRequest) *pb.Batch {
-	m.t.Helper()
-	out, err := m.batches.CreateBatch(m.ctx(), req)
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Batches.CreateBatch(m.Ctx(), req)
+	m.Check(err)
 	return out.GetBatch()
 }
 
 func (m *member) batch(id string) *pb.Batch {
-	m.t.Helper()
-	out, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: id})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Batches.GetBatch(m.Ctx(), &pb.GetBatchRequest{Id: id})
+	m.Check(err)
 	return out.GetBatch()
 }
 
@@ -39,15 +40,15 @@ func TestBatchLifecycle(t *testing.T) {
 		if b.GetState() != pb.Batch_open || b.GetName() != "nightly" || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting || b.GetOnComplete() != nil {
 			t.Errorf("a new batch: %v", b)
 		}
-		ids := m.enqueue(&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q"})
-		if got := m.get(ids[0]).GetBatchId(); got != b.GetId() {
+		ids := m.Enqueue(&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q"})
+		if got := m.Get(ids[0]).GetBatchId(); got != b.GetId() {
 			t.Errorf("the task's batch is %q", got)
 		}
-		if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Limit: 1}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
+		if got := m.ListAll(&pb.ListTasksRequest{BatchId: b.GetId(), Limit: 1}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
 			t.Errorf("the batch's tasks: %v", got)
 		}
-		s := m.session("q", "ops")
-		for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}) {
+		s := m.Session("q", "ops")
+		for _, l := range m.Lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}) {
 			if (l.GetId() != ids[2]) != (l.GetRelated().GetBatchId() == b.GetId()) {
 				t.Errorf("leased: %v", l)
 			}
@@ -56,25 +57,25 @@ func TestBatchLifecycle(t *testing.T) {
 					t.Errorf("while it runs: %v", got)
 				}
 			}
-			m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+			m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 		}
 		for range 2 { // closing is idempotent
-			out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
-			m.check(err)
+			out, err := m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
+			m.Check(err)
 			b = out.GetBatch()
 		}
 		if b.GetState() != pb.Batch_ended || b.GetCompleted() != 2 || b.GetEndedAt() == nil || b.GetOnSuccess().GetState() != pb.BatchCallback_enqueued ||
 			b.GetOnDeath().GetState() != pb.BatchCallback_waiting {
 			t.Errorf("in the end: %v", b)
 		}
-		call := m.get(b.GetOnSuccess().GetTaskId())
+		call := m.Get(b.GetOnSuccess().GetTaskId())
 		if call.GetCallbackOf() != b.GetId() || call.GetCallback() != "on_success" || string(call.GetPayload()) != "well done" || call.GetBatchId() != "" {
 			t.Errorf("the callback: %v", call)
 		}
-		if l := m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}); len(l) != 1 || l[0].GetRelated().GetCallbackOf() != b.GetId() || l[0].GetRelated().GetCallback() != "on_success" {
+		if l := m.Lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}); len(l) != 1 || l[0].GetRelated().GetCallbackOf() != b.GetId() || l[0].GetRelated().GetCallback() != "on_success" {
 			t.Errorf("the callback as its worker sees it: %v", l)
 		}
-		if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), States: []pb.Task_State{pb.Task_completed}}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
+		if got := m.ListAll(&pb.ListTasksRequest{BatchId: b.GetId(), States: []pb.Task_State{pb.Task_completed}}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
 			t.Errorf("the batch's finished tasks: %v", got)
 		}
 	})
@@ -84,21 +85,21 @@ func TestBatchLifecycle(t *testing.T) {
 // reason.
 func TestCancelBatch(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "shut"}))
+		m.Must(m.Queues.DrainQueue(m.Ctx(), &pb.DrainQueueRequest{Name: "shut"}))
 		b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "shut"}})
-		tasks := some(50, "q")
+		tasks := rpctest.Some(50, "q")
 		for _, n := range tasks {
 			n.BatchId = b.GetId()
 		}
-		m.enqueue(tasks...)
+		m.Enqueue(tasks...)
 		req := &pb.CancelBatchRequest{Id: b.GetId(), RequestId: "stop it"}
 		for range 2 { // the retry gets the recorded response
-			out, err := m.batches.CancelBatch(m.ctx(), req)
+			out, err := m.Batches.CancelBatch(m.Ctx(), req)
 			if err != nil || out.GetTasks() != 50 || !out.GetBatch().GetCancelRequested() {
 				t.Errorf("got %v, error %v", out, err)
 			}
 		}
-		m.until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
+		m.Until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
 		b = m.batch(b.GetId())
 		if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting {
 			t.Errorf("got %v", b)
@@ -119,8 +120,8 @@ func TestListBatches(t *testing.T) {
 			t.Errorf("the same call again made %v", again)
 		}
 		for req := (&pb.ListBatchesRequest{Limit: 2}); ; {
-			out, err := m.batches.ListBatches(m.ctx(), req)
-			m.check(err)
+			out, err := m.Batches.ListBatches(m.Ctx(), req)
+			m.Check(err)
 			for _, b := range out.GetBatches() {
 				got = append(got, b.GetId())
 			}
@@ -159,33 +160,33 @@ func TestInvalidBatchRequestsAreRejected(t *testing.T) {
 			"seconds must be 1 to 31622400 (366 days), or":     {IdleTimeoutSeconds: 366*24*3600 + 1},
 			"idle_timeout_seconds must not be negative":        {IdleTimeoutSeconds: -1},
 		} {
-			_, err := m.batches.CreateBatch(m.ctx(), req)
+			_, err := m.Batches.CreateBatch(m.Ctx(), req)
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 				t.Errorf("refused with %v, want %q", err, want)
 			}
 		}
-		if out, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{}); err != nil || len(out.GetBatches()) != 0 {
+		if out, err := m.Batches.ListBatches(m.Ctx(), &pb.ListBatchesRequest{}); err != nil || len(out.GetBatches()) != 0 {
 			t.Errorf("a refused call made %v, %v", out, err)
 		}
 		for _, callback := range []*pb.NewTask{
 			{Queue: "q", Dependencies: []*pb.Dependency{{TaskId: missingID}}}, {Queue: "q", OnParentFailure: pb.ParentFailure_cancel},
 		} {
-			if _, err := m.batches.CreateBatch(m.ctx(), &pb.CreateBatchRequest{OnDeath: callback}); status.Code(err) != codes.InvalidArgument {
+			if _, err := m.Batches.CreateBatch(m.Ctx(), &pb.CreateBatchRequest{OnDeath: callback}); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("a callback that waits for other tasks: %v, want InvalidArgument", err)
 			}
 		}
 		closed := m.createBatch(&pb.CreateBatchRequest{}).GetId()
-		m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: closed, RequestId: "used"}))
-		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{
+		m.Must(m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: closed, RequestId: "used"}))
+		out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{
 			{Queue: "q", BatchId: closed}, {Queue: "q", BatchId: missingID}, {Queue: "q"},
 		}})
-		m.check(err)
+		m.Check(err)
 		for i, want := range []string{"batch_closed", "no_such_batch", ""} {
 			if got := out.GetResults()[i].GetError(); got.GetReason() != want || want != "" && !strings.HasPrefix(got.GetMessage(), "batch_id: ") {
 				t.Errorf("task %d is refused with %v, want %s", i, got, want)
 			}
 		}
-		if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", BatchId: "x"}}}); status.Code(err) != codes.InvalidArgument {
+		if _, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", BatchId: "x"}}}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an ID that is none: %v, want InvalidArgument", err)
 		}
 		other := m.createBatch(&pb.CreateBatchRequest{}).GetId()
@@ -193,26 +194,26 @@ func TestInvalidBatchRequestsAreRejected(t *testing.T) {
 			call func() error
 			code codes.Code
 		}{
-			"get unknown":    {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: missingID}); return err }, codes.NotFound},
-			"get without ID": {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{}); return err }, codes.InvalidArgument},
+			"get unknown":    {func() error { _, err := m.Batches.GetBatch(m.Ctx(), &pb.GetBatchRequest{Id: missingID}); return err }, codes.NotFound},
+			"get without ID": {func() error { _, err := m.Batches.GetBatch(m.Ctx(), &pb.GetBatchRequest{}); return err }, codes.InvalidArgument},
 			"close unknown": {func() error {
-				_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: missingID})
+				_, err := m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: missingID})
 				return err
 			}, codes.NotFound},
 			"cancel unknown": {func() error {
-				_, err := m.batches.CancelBatch(m.ctx(), &pb.CancelBatchRequest{Id: missingID})
+				_, err := m.Batches.CancelBatch(m.Ctx(), &pb.CancelBatchRequest{Id: missingID})
 				return err
 			}, codes.NotFound},
 			"used request ID": {func() error {
-				_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: other, RequestId: "used"})
+				_, err := m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: other, RequestId: "used"})
 				return err
 			}, codes.AlreadyExists},
 			"list limit": {func() error {
-				_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Limit: 1001})
+				_, err := m.Batches.ListBatches(m.Ctx(), &pb.ListBatchesRequest{Limit: 1001})
 				return err
 			}, codes.InvalidArgument},
 			"list cursor": {func() error {
-				_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Cursor: "x"})
+				_, err := m.Batches.ListBatches(m.Ctx(), &pb.ListBatchesRequest{Cursor: "x"})
 				return err
 			}, codes.InvalidArgument},
 		} {
@@ -227,13 +228,13 @@ func TestInvalidBatchRequestsAreRejected(t *testing.T) {
 // enqueued once it can be.
 func TestRejectedCallbackIsRetried(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.set("ops", &pb.QueueSettings{MaxTasks: 1})
-		in := m.enqueue(&pb.NewTask{Queue: "ops", UniqueKey: "report"})[0]
+		m.SetQueue("ops", &pb.QueueSettings{MaxTasks: 1})
+		in := m.Enqueue(&pb.NewTask{Queue: "ops", UniqueKey: "report"})[0]
 		b := m.createBatch(&pb.CreateBatchRequest{
 			OnSuccess: &pb.NewTask{Queue: "ops", UniqueKey: "report"}, OnComplete: &pb.NewTask{Queue: "ops"},
 		})
-		out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
-		m.check(err)
+		out, err := m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
+		m.Check(err)
 		taken, full := out.GetBatch().GetOnSuccess(), out.GetBatch().GetOnComplete()
 		if taken.GetState() != pb.BatchCallback_retrying || taken.GetError().GetReason() != "unique_taken" || taken.GetTaskId() != in || taken.GetNextAt() == nil {
 			t.Errorf("whose key is taken: %v", taken)
@@ -241,9 +242,9 @@ func TestRejectedCallbackIsRetried(t *testing.T) {
 		if full.GetState() != pb.BatchCallback_retrying || full.GetError().GetReason() != "queue_full" || full.GetRefusals() == 0 || full.GetNextAt() == nil {
 			t.Errorf("whose queue is full: %v", full)
 		}
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{in}}))
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{in}}))
 		var first *pb.BatchCallback
-		m.until("the first is enqueued", func() bool {
+		m.Until("the first is enqueued", func() bool {
 			b = m.batch(b.GetId())
 			for _, c := range []*pb.BatchCallback{b.GetOnSuccess(), b.GetOnComplete()} {
 				if c.GetState() == pb.BatchCallback_enqueued {
@@ -252,12 +253,12 @@ func TestRejectedCallbackIsRetried(t *testing.T) {
 			}
 			return first != nil
 		})
-		m.set("ops", &pb.QueueSettings{MaxTasks: 2})
-		m.until("both are enqueued", func() bool {
+		m.SetQueue("ops", &pb.QueueSettings{MaxTasks: 2})
+		m.Until("both are enqueued", func() bool {
 			b = m.batch(b.GetId())
 			return b.GetOnSuccess().GetState() == pb.BatchCallback_enqueued && b.GetOnComplete().GetState() == pb.BatchCallback_enqueued
 		})
-		if c := b.GetOnSuccess(); c.GetError() != nil || c.GetNextAt() != nil || m.get(c.GetTaskId()).GetCallbackOf() != b.GetId() {
+		if c := b.GetOnSuccess(); c.GetError() != nil || c.GetNextAt() != nil || m.Get(c.GetTaskId()).GetCallbackOf() != b.GetId() {
 			t.Errorf("in the end: %v", c)
 		}
 	})
@@ -267,7 +268,7 @@ func TestRejectedCallbackIsRetried(t *testing.T) {
 func TestBatchExpires(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		kept := m.createBatch(&pb.CreateBatchRequest{IdleTimeoutSeconds: 1})
-		m.enqueue(&pb.NewTask{Queue: "idle", BatchId: kept.GetId()})
+		m.Enqueue(&pb.NewTask{Queue: "idle", BatchId: kept.GetId()})
 		b := m.createBatch(&pb.CreateBatchRequest{
 			OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1,
 		})
@@ -278,7 +279,7 @@ func TestBatchExpires(t *testing.T) {
 		if got := week.GetExpiresAt().AsTime().Sub(week.GetCreatedAt().AsTime()).Hours(); got != 7*24 {
 			t.Errorf("a batch without a time expires after %v h", got)
 		}
-		m.until("it has expired", func() bool { return m.batch(b.GetId()).GetExpired() })
+		m.Until("it has expired", func() bool { return m.batch(b.GetId()).GetExpired() })
 		b = m.batch(b.GetId())
 		if b.GetState() != pb.Batch_ended || b.GetExpiresAt() != nil || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting ||
 			b.GetOnComplete().GetState() != pb.BatchCallback_enqueued {
@@ -292,26 +293,26 @@ func TestBatchExpires(t *testing.T) {
 
 // counted returns the value of a counter without labels.
 func (m *member) counted(name string) float64 {
-	m.t.Helper()
-	families, err := m.registry.Gather()
-	m.check(err)
+	m.T.Helper()
+	families, err := m.Registry.Gather()
+	m.Check(err)
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.GetMetric()[0].GetCounter().GetValue()
 		}
 	}
-	m.t.Fatalf("no metric %s", name)
+	m.T.Fatalf("no metric %s", name)
 	return 0
 }
 
 // TestBatchMetrics checks that each rejection of a callback and each expired batch is counted.
 func TestBatchMetrics(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.set("ops", &pb.QueueSettings{MaxTasks: 1})
-		m.enqueue(&pb.NewTask{Queue: "ops"})
+		m.SetQueue("ops", &pb.QueueSettings{MaxTasks: 1})
+		m.Enqueue(&pb.NewTask{Queue: "ops"})
 		m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1})
-		m.until("the batch has expired", func() bool { return m.counted("rowlock_batches_expired_total") == 1 })
-		m.until("its callback is refused again", func() bool { return m.counted("rowlock_batch_callback_refusals_total") >= 2 })
+		m.Until("the batch has expired", func() bool { return m.counted("rowlock_batches_expired_total") == 1 })
+		m.Until("its callback is refused again", func() bool { return m.counted("rowlock_batch_callback_refusals_total") >= 2 })
 	})
 }
 
@@ -319,18 +320,18 @@ func TestBatchMetrics(t *testing.T) {
 func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
 	for _, level := range []uint32{9, task.SupportedLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				m := start(t, withSupportedLevel(level))
+			rpctest.Simulate(t, func(t *testing.T) {
+				m := start(t, rpctest.WithSupportedLevel(level))
 				b := m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}})
-				m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
-				session, want := m.session("ops"), b.GetId()+"on_complete"
+				m.Must(m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
+				session, want := m.Session("ops"), b.GetId()+"on_complete"
 				run := func(how string) string {
-					l := m.leaseNext(session)
+					l := m.LeaseNext(session)
 					if got := l.GetRelated().GetCallbackOf() + l.GetRelated().GetCallback(); got != want {
 						t.Errorf("%s: got %q, want %q", how, got, want)
 					}
-					m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
-					m.completeWith(l, nil)
+					m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
+					m.CompleteWith(l, nil)
 					return l.GetId()
 				}
 				id := run("the callback")
@@ -339,7 +340,7 @@ func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
 				}
 				m.retryOne(id)
 				m.correctPayload("", run("a retry"))
-				m.must(m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
+				m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
 				run("a retry from a step")
 			})
 		})

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/suite"
@@ -168,19 +168,19 @@ func boundaryCases(t *testing.T, r *rand.Rand) (cases []boundaryCase) {
 // 40 days later so that its timers fire. Whatever the API accepts must be applied without a panic, keep every invariant, and load from
 // the state file with the same hash.
 func TestBoundaryValues(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		cases := boundaryCases(t, rand.New(rand.NewPCG(*boundarySeed, 0)))
 		accepted := 0
 		for round := range slices.Chunk(cases, 500) {
 			dir := t.TempDir()
 			m := startIn(t, dir)
-			_, err := m.node.Propose(m.ctx(), &task.AdvanceCounters{Spare: uint64(len(round))}) // leaves IDs for $FREE
+			_, err := m.Node.Propose(m.Ctx(), &task.AdvanceCounters{Spare: uint64(len(round))}) // leaves IDs for $FREE
 			if err == nil {
-				_, err = pb.NewScheduleServiceClient(m.conn).PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+				_, err = pb.NewScheduleServiceClient(m.Conn).PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 					Name: "s", Spec: &pb.ScheduleSpec{Expression: "0 0 1 * *"}, Task: &pb.NewTask{Queue: "q"},
 				})
 			}
-			m.check(err)
+			m.Check(err)
 			w := newBoundaryWorker(m)
 			for i, c := range round {
 				if w.send(c, i) {
@@ -189,11 +189,11 @@ func TestBoundaryValues(t *testing.T) {
 				}
 			}
 			w.checkAndStop()
-			w = newBoundaryWorker(startIn(t, dir, func(n *raftfsm.Config, _ *Config) {
-				n.Now = func() time.Time { return time.Now().AddDate(0, 0, 40) }
+			w = newBoundaryWorker(startIn(t, dir, func(c *rpctest.Config) {
+				c.Node.Now = func() time.Time { return time.Now().AddDate(0, 0, 40) }
 			}))
-			_, err = w.node.Propose(w.ctx(), &task.Tick{})
-			w.check(err)
+			_, err = w.Node.Propose(w.Ctx(), &task.Tick{})
+			w.Check(err)
 			w.failTasks()
 			w.checkAndStop()
 		}
@@ -211,17 +211,17 @@ type boundaryWorker struct {
 }
 
 func newBoundaryWorker(m *member) *boundaryWorker {
-	out, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{
+	out, err := m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{
 		Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q*"}}},
 	})
 	w := &boundaryWorker{m, out.GetSessionId()}
-	w.check(err)
+	w.Check(err)
 	return w
 }
 
 func (w *boundaryWorker) lease(n uint32) []*pb.LeasedTask {
-	out, err := w.workers.Lease(w.ctx(), &pb.LeaseRequest{SessionId: w.session, MaxTasks: n})
-	w.check(err)
+	out, err := w.Workers.Lease(w.Ctx(), &pb.LeaseRequest{SessionId: w.session, MaxTasks: n})
+	w.Check(err)
 	return out.GetTasks()
 }
 
@@ -230,27 +230,27 @@ func (w *boundaryWorker) send(c boundaryCase, n int) bool {
 	queue, id, lease := fmt.Sprintf("q%d", n), "", ""
 	switch {
 	case strings.Contains(c.template, "$LEASE"):
-		w.enqueue(&pb.NewTask{Queue: queue})
+		w.Enqueue(&pb.NewTask{Queue: queue})
 		l := w.lease(1)[0]
 		lease = fmt.Sprintf(`"task_id":%q,"token":%d`, l.GetId(), l.GetToken())
 	case strings.Contains(c.template, "$ID") || c.method.Name() == "StartOperation":
-		id = w.enqueue(&pb.NewTask{Queue: queue, DelaySeconds: 3600})[0]
+		id = w.Enqueue(&pb.NewTask{Queue: queue, DelaySeconds: 3600})[0]
 	}
 	text := strings.NewReplacer("$TASK", `{"queue":"`+queue+`"}`, "$QUEUE", `"`+queue+`"`, "$ID", `"`+id+`"`, "$LEASE", lease,
 		"$FREE", `"`+task.ID(n+1).String()+`"`, "$SESSION", fmt.Sprint(w.session)).Replace(c.template)
 	req := dynamicpb.NewMessage(c.method.Input())
-	w.check(protojson.Unmarshal([]byte(text), req))
+	w.Check(protojson.Unmarshal([]byte(text), req))
 	for _, change := range c.changes {
 		change.apply(req)
 	}
-	ctx, path := w.ctx(), fmt.Sprintf("/%s/%s", c.method.Parent().FullName(), c.method.Name())
-	err := w.conn.Invoke(ctx, path, req, dynamicpb.NewMessage(c.method.Output()))
+	ctx, path := w.Ctx(), fmt.Sprintf("/%s/%s", c.method.Parent().FullName(), c.method.Name())
+	err := w.Conn.Invoke(ctx, path, req, dynamicpb.NewMessage(c.method.Output()))
 	unexpected := []codes.Code{codes.Internal, codes.Unknown, codes.Unavailable, codes.DataLoss, codes.DeadlineExceeded}
 	if slices.Contains(unexpected, status.Code(err)) || status.Code(err) == codes.InvalidArgument && len(c.changes) == 0 {
-		w.t.Errorf("%s %.500s: %v", c.method.Name(), req, err)
+		w.T.Errorf("%s %.500s: %v", c.method.Name(), req, err)
 	}
 	if err == nil && c.method.Name() == "SetQueue" { // exercise the settings; a quota may reject the tasks
-		_, _ = w.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, FairKey: "k"}, {Queue: queue, StickyKey: "k"}}})
+		_, _ = w.Tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, FairKey: "k"}, {Queue: queue, StickyKey: "k"}}})
 	}
 	return err == nil
 }
@@ -259,25 +259,25 @@ func (w *boundaryWorker) send(c boundaryCase, n int) bool {
 func (w *boundaryWorker) failTasks() {
 	for _, l := range w.lease(1000) {
 		if l.GetAttempt() == 0 {
-			w.t.Errorf("the attempt counter of task %s wrapped", l.GetId())
+			w.T.Errorf("the attempt counter of task %s wrapped", l.GetId())
 		}
 		var err error
 		if l.GetAttempt() == 2 {
-			_, err = w.workers.Complete(w.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()})
+			_, err = w.Workers.Complete(w.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()})
 		} else {
-			_, err = w.workers.Fail(w.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "m"}})
+			_, err = w.Workers.Fail(w.Ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "m"}})
 		}
 		if code := status.Code(err); code != codes.FailedPrecondition && code != codes.NotFound {
-			w.check(err)
+			w.Check(err)
 		}
 	}
 }
 
 func (w *boundaryWorker) checkAndStop() {
-	result, err := w.node.Check(w.ctx(), func(string) {})
-	w.check(err)
+	result, err := w.Node.Check(w.Ctx(), func(string) {})
+	w.Check(err)
 	for _, f := range result.Findings {
-		w.t.Error(f)
+		w.T.Error(f)
 	}
-	w.stop()
+	w.Stop()
 }

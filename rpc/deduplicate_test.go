@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -25,64 +25,64 @@ type queueOwner struct {
 }
 
 func newQueueOwner(m *member, root, queue string) *queueOwner {
-	m.t.Helper()
+	m.T.Helper()
 	grants := []*pb.Grant{{Role: "producer", Queues: []string{queue}}, {Role: "worker", Queues: []string{queue}}}
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
+	made, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
 	if err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
 	o := &queueOwner{m: m, queue: queue, token: made.GetSecret()}
 	worker := &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: queue}}}
-	opened, err := m.workers.OpenSession(o.ctx(), &pb.OpenSessionRequest{Worker: worker})
+	opened, err := m.Workers.OpenSession(o.ctx(), &pb.OpenSessionRequest{Worker: worker})
 	if err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
 	o.session = opened.GetSessionId()
 	return o
 }
 
-func (o *queueOwner) ctx() context.Context { return withToken(o.m.ctx(), o.token) }
+func (o *queueOwner) ctx() context.Context { return rpctest.WithToken(o.m.Ctx(), o.token) }
 
 // enqueue sends one task and returns its ID. If replays is not empty, the response must be a replay with that task ID.
 func (o *queueOwner) enqueue(req *pb.EnqueueRequest, replays string) string {
-	o.m.t.Helper()
+	o.m.T.Helper()
 	req.Tasks = []*pb.NewTask{{Queue: o.queue}}
-	out, err := o.m.tasks.Enqueue(o.ctx(), req)
+	out, err := o.m.Tasks.Enqueue(o.ctx(), req)
 	if err != nil || out.GetReplayed() != (replays != "") || replays != "" && out.GetResults()[0].GetTaskId() != replays {
-		o.m.t.Fatalf("%s: got %v, %v; want a replay of %q", o.queue, out, err, replays)
+		o.m.T.Fatalf("%s: got %v, %v; want a replay of %q", o.queue, out, err, replays)
 	}
 	return out.GetResults()[0].GetTaskId()
 }
 
 // lease leases under a fixed request ID and expects one task.
 func (o *queueOwner) lease(want string, replayed bool) {
-	o.m.t.Helper()
-	out, err := o.m.workers.Lease(o.ctx(), &pb.LeaseRequest{SessionId: o.session, RequestId: "lease"})
+	o.m.T.Helper()
+	out, err := o.m.Workers.Lease(o.ctx(), &pb.LeaseRequest{SessionId: o.session, RequestId: "lease"})
 	if err != nil || len(out.GetTasks()) != 1 || out.GetTasks()[0].GetId() != want || out.GetReplayed() != replayed {
-		o.m.t.Fatalf("%s: got %v, %v; want task %s, replayed = %v", o.queue, out, err, want, replayed)
+		o.m.T.Fatalf("%s: got %v, %v; want task %s, replayed = %v", o.queue, out, err, want, replayed)
 	}
 }
 
 // openProducer returns the first request of a new producer.
 func (o *queueOwner) openProducer() *pb.EnqueueRequest {
-	o.m.t.Helper()
-	out, err := o.m.tasks.OpenProducer(o.ctx(), &pb.OpenProducerRequest{})
+	o.m.T.Helper()
+	out, err := o.m.Tasks.OpenProducer(o.ctx(), &pb.OpenProducerRequest{})
 	if err != nil {
-		o.m.t.Fatal(err)
+		o.m.T.Fatal(err)
 	}
 	return &pb.EnqueueRequest{ProducerId: out.GetProducerId(), Sequence: 1}
 }
 
 func (o *queueOwner) cannotUseProducer(req *pb.EnqueueRequest) {
-	o.m.t.Helper()
+	o.m.T.Helper()
 	req.Tasks = []*pb.NewTask{{Queue: o.queue}}
-	if _, err := o.m.tasks.Enqueue(o.ctx(), req); fault.Reason(status.Convert(err)) != "unknown_producer" {
-		o.m.t.Fatalf("%s used another caller's producer: %v", o.queue, err)
+	if _, err := o.m.Tasks.Enqueue(o.ctx(), req); fault.Reason(status.Convert(err)) != "unknown_producer" {
+		o.m.T.Fatalf("%s used another caller's producer: %v", o.queue, err)
 	}
 }
 
 func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		m := group[1] // a follower, so that every request is forwarded
 		mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
@@ -95,8 +95,8 @@ func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
 		produced := mail.enqueue(producer, "")
 
 		rotate := &pb.RotateTokenRequest{Name: "mail", OverlapSeconds: new(0.0)}
-		rotated, err := pb.NewAccessServiceClient(m.conn).RotateToken(withToken(m.ctx(), root), rotate)
-		m.check(err)
+		rotated, err := pb.NewAccessServiceClient(m.Conn).RotateToken(rpctest.WithToken(m.Ctx(), root), rotate)
+		m.Check(err)
 		mail.token = rotated.GetSecret()
 		mail.enqueue(order, letter)
 		mail.enqueue(producer, produced)
@@ -107,18 +107,16 @@ func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
 }
 
 func TestRequestIDsSurviveTheUpgrade(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
 		root, _ := access.NewToken()
-		guarded := func(_ *raftfsm.Config, c *Config) {
-			c.Bootstrap = access.Bootstrap{Hashes: []access.Hash{access.HashOf(root)}, Token: root}
-		}
-		m := startIn(t, dir, guarded, withSupportedLevel(task.LevelCorrected))
+		guarded := rpctest.WithBootstrapToken(root)
+		m := startIn(t, dir, guarded, rpctest.WithSupportedLevel(task.LevelCorrected))
 		mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
 		order, producer := &pb.EnqueueRequest{RequestId: "order-7"}, mail.openProducer()
 		letter, produced := mail.enqueue(order, ""), mail.enqueue(producer, "")
 		mail.lease(letter, false)
-		m.stop()
+		m.Stop()
 
 		m = startIn(t, dir, guarded)
 		mail.m, billing.m = m, m

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -29,8 +29,8 @@ type wireClient struct {
 }
 
 func (m *member) dialEnqueue(token string) (*wireClient, error) {
-	conn := m.dial(m.server.APIAddr())
-	conn.SetDeadline(time.Now().Add(4 * testTimeout))
+	conn := m.Dial(m.Server.APIAddr())
+	conn.SetDeadline(time.Now().Add(4 * rpctest.Timeout))
 	c := &wireClient{Conn: conn, in: bufio.NewReader(conn)}
 	io.WriteString(c, enqueuewire.Hello)
 	if _, accepted, err := enqueuewire.Match(c.in, enqueuewire.Accept); !accepted {
@@ -45,9 +45,9 @@ func (m *member) dialEnqueue(token string) (*wireClient, error) {
 }
 
 func (m *member) enqueueConn(token string) *wireClient {
-	m.t.Helper()
+	m.T.Helper()
 	c, err := m.dialEnqueue(token)
-	m.check(err)
+	m.Check(err)
 	return c
 }
 
@@ -90,29 +90,29 @@ func TestEnqueueConnMatchesUnaryEnqueue(t *testing.T) {
 			t.Fatalf("got %v, error %v", first, err)
 		}
 		id := first.GetResults()[0].GetTaskId()
-		if got := m.get(id).GetQueue(); got != "q" {
+		if got := m.Get(id).GetQueue(); got != "q" {
 			t.Errorf("queue %q", got)
 		}
 		again, err := s.send(oneTask("q", "a"))
 		if err != nil || !again.GetReplayed() || again.GetResults()[0].GetTaskId() != id {
 			t.Errorf("retry on the connection: %v, %v", again, err)
 		}
-		if unary, err := m.tasks.Enqueue(m.ctx(), oneTask("q", "a")); err != nil || unary.GetResults()[0].GetTaskId() != id {
+		if unary, err := m.Tasks.Enqueue(m.Ctx(), oneTask("q", "a")); err != nil || unary.GetResults()[0].GetTaskId() != id {
 			t.Errorf("unary retry: %v, %v", unary, err)
 		}
 		if next, err := s.send(oneTask("q", "b")); err != nil || next.Replayed != nil {
 			t.Errorf("a new request after a replayed one: %v, %v", next, err)
 		}
-		if held := m.metric("rowlock_api_request_memory_bytes"); held != 0 {
+		if held := m.Metric("rowlock_api_request_memory_bytes"); held != 0 {
 			t.Errorf("an idle connection holds %v bytes, want 0", held)
 		}
 
-		_, want := m.tasks.Enqueue(m.ctx(), oneTask("not a queue", ""))
-		requests, failures := m.metric("api_requests_total"), m.metric("rowlock_api_responses_total")
+		_, want := m.Tasks.Enqueue(m.Ctx(), oneTask("not a queue", ""))
+		requests, failures := m.Metric("api_requests_total"), m.Metric("rowlock_api_responses_total")
 		if _, got := s.send(oneTask("not a queue", "")); got == nil || got.Error() != want.Error() {
 			t.Errorf("got %v, want %v", got, want)
 		}
-		if r, f := m.metric("api_requests_total")-requests, m.metric("rowlock_api_responses_total")-failures; r != 1 || f != 1 {
+		if r, f := m.Metric("api_requests_total")-requests, m.Metric("rowlock_api_responses_total")-failures; r != 1 || f != 1 {
 			t.Errorf("a failed request counts as %v requests and %v failures", r, f)
 		}
 		if _, err := s.send(oneTask("q", "c")); err != nil {
@@ -142,8 +142,8 @@ func TestEnqueueConnBadFrames(t *testing.T) {
 		frame, _ := enqueuewire.AppendMessage(nil, enqueuewire.Request, two)
 		s.Write(frame[:len(frame)-proto.Size(two)/2])
 		s.Close()
-		m.until("the connections are closed", func() bool { return m.metric("rowlock_api_enqueue_connections") == 0 })
-		if n, held := m.count("q"), m.metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
+		m.Until("the connections are closed", func() bool { return m.Metric("rowlock_api_enqueue_connections") == 0 })
+		if n, held := m.count("q"), m.Metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
 			t.Errorf("%d tasks exist, and %v bytes are held", n, held)
 		}
 	})
@@ -151,29 +151,29 @@ func TestEnqueueConnBadFrames(t *testing.T) {
 
 // Enqueue connections are optional, so they must leave connections for other clients.
 func TestEnqueueConnLimit(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(_ *raftfsm.Config, c *Config) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithAPI(func(c *Config) {
 			c.concurrency = defaultConcurrencyLimits()
 			c.concurrency.conns = 4
-		})
+		}))
 		first := m.enqueueConn("")
 		if _, err := m.dialEnqueue(""); !errors.Is(err, errDeclined) {
 			t.Errorf("a second connection: %v", err)
 		}
-		m.enqueue(&pb.NewTask{Queue: "q"})
+		m.Enqueue(&pb.NewTask{Queue: "q"})
 		first.Close()
-		m.until("only gRPC is connected", func() bool { return m.server.apiConns.open.Load() == 1 && m.server.enqueues.Count() == 0 })
+		m.Until("only gRPC is connected", func() bool { return m.server.apiConns.open.Load() == 1 && m.server.enqueues.Count() == 0 })
 		m.enqueueConn("")
 	})
 }
 
 func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
-		tokens := pb.NewAccessServiceClient(group[0].conn)
+		tokens := pb.NewAccessServiceClient(group[0].Conn)
 		create := func(name string, rate float64) string {
 			grants := []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}}
-			made, err := tokens.CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
+			made, err := tokens.CreateToken(rpctest.WithToken(group[0].Ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -182,8 +182,8 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 		for i, m := range group {
 			name, leader := "t"+string(rune('0'+i)), ""
 			if i > 0 {
-				leader = group[0].server.APIAddr()
-				m.until("the leader's address is known", func() bool { return m.node.LeaderAPI() == leader })
+				leader = group[0].Server.APIAddr()
+				m.Until("the leader's address is known", func() bool { return m.Node.LeaderAPI() == leader })
 			}
 			token := create(name, 0)
 			for token, want := range map[string]codes.Code{token: codes.PermissionDenied, create(name+"-slow", 0.001): codes.ResourceExhausted} {
@@ -196,7 +196,7 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 				}
 			}
 			s := m.enqueueConn(token)
-			if _, err := tokens.RevokeToken(withToken(m.ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
+			if _, err := tokens.RevokeToken(rpctest.WithToken(m.Ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
 				t.Fatal(err)
 			}
 			if resp, err := s.send(oneTask("mine", "")); status.Code(err) != codes.Unauthenticated {
@@ -216,9 +216,9 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 
 // A stopping member responds to every request that it has applied, and ends its enqueue connections instead of waiting for them.
 func TestEnqueueConnWhileStopping(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
-		m := startIn(t, dir, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
+		m := startIn(t, dir, rpctest.WithAPI(func(c *Config) { c.StopTimeout = time.Hour }))
 		idle, busy := m.enqueueConn(""), m.enqueueConn("")
 		acknowledged := uint64(0)
 		for {
@@ -228,15 +228,15 @@ func TestEnqueueConnWhileStopping(t *testing.T) {
 				t.Fatal(err)
 			}
 			if acknowledged++; acknowledged == 20 {
-				go m.stop()
+				go m.Stop()
 			}
 		}
 		if _, err := idle.exchange(nil); !errors.Is(err, errClosing) {
 			t.Errorf("the idle connection ended with %v", err)
 		}
-		m.stop()
+		m.Stop()
 		m = startIn(t, dir)
-		if resp, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"}); err != nil || resp.GetQueue().GetPending() != acknowledged {
+		if resp, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"}); err != nil || resp.GetQueue().GetPending() != acknowledged {
 			t.Errorf("%d tasks were acknowledged: %v, %v", acknowledged, resp, err)
 		}
 	})
@@ -244,23 +244,23 @@ func TestEnqueueConnWhileStopping(t *testing.T) {
 
 // A client that stops in the middle of its handshake or of a request does not keep a member from stopping.
 func TestEnqueueConnStalledClient(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithAPI(func(c *Config) { c.StopTimeout = time.Hour }))
 		m.enqueueConn("").Write(enqueuewire.AppendText(nil, enqueuewire.Request, "abc")[:6])
-		io.WriteString(m.dial(m.server.APIAddr()), enqueuewire.Hello)
-		m.until("both are connected", func() bool { return m.server.enqueues.Count() == 2 })
-		go m.stop()
-		m.until("both are closed", func() bool { return m.server.enqueues.Count() == 0 })
+		io.WriteString(m.Dial(m.Server.APIAddr()), enqueuewire.Hello)
+		m.Until("both are connected", func() bool { return m.server.enqueues.Count() == 2 })
+		go m.Stop()
+		m.Until("both are closed", func() bool { return m.server.enqueues.Count() == 0 })
 	})
 }
 
 // BenchmarkEnqueueRequest measures one small request. The allocations include the client's.
 func BenchmarkEnqueueRequest(b *testing.B) {
-	m := start(b, overTCP)
+	m := start(b, rpctest.OverTCP)
 	req := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200)}}}
 	for name, open := range map[string]func() func() bool{
 		"unary": func() func() bool {
-			return func() bool { _, err := m.tasks.Enqueue(m.life, req); return err == nil }
+			return func() bool { _, err := m.Tasks.Enqueue(m.Life, req); return err == nil }
 		},
 		"connection": func() func() bool {
 			s := m.enqueueConn("")

@@ -21,8 +21,8 @@ func TestStoredValuesBreakNoList(t *testing.T) {
 			{Queue: "q", Kind: "k", RunAt: math.MaxInt64 - 1, TTL: math.MaxInt64, Timeout: math.MaxInt64},
 			{Queue: "q", Kind: "k", RunAt: math.MinInt64, UniqueKey: "u", UniqueWindow: math.MaxInt64},
 		}
-		m.must(node.Propose(m.ctx(), m.node, &task.Enqueue{Tasks: stored}, false))
-		list, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{})
+		m.Must(node.Propose(m.Ctx(), m.Node, &task.Enqueue{Tasks: stored}, false))
+		list, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{})
 		if err != nil || len(list.GetTasks()) != len(stored) {
 			t.Fatalf("got %v and error %v, want %d tasks", list, err, len(stored))
 		}
@@ -35,17 +35,17 @@ func TestStoredValuesBreakNoList(t *testing.T) {
 			paths, ids = append(paths, "/v1/tasks/"+x.GetId(), "/v1/tasks/"+x.GetId()+":explain"), append(ids, x.GetId())
 		}
 		for _, path := range paths {
-			if code, body := m.call(http.MethodGet, path, ""); code != http.StatusOK {
+			if code, body := m.Call(http.MethodGet, path, ""); code != http.StatusOK {
 				t.Errorf("GET %s: got %d %s, want 200", path, code, body)
 			}
 		}
-		m.delete(ids...)
+		m.Delete(ids...)
 		for _, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: list.GetTasks()}) {
 			if r.GetError() != nil {
 				t.Errorf("import: got %v, want no error", r)
 			}
 		}
-		if got := m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 3}); len(got) != 2 {
+		if got := m.Lease(&pb.LeaseRequest{SessionId: m.Session("q"), MaxTasks: 3}); len(got) != 2 {
 			t.Errorf("got the leases %v, want the 2 tasks that are due", got)
 		}
 	})
@@ -55,12 +55,12 @@ func TestStoredValuesBreakNoList(t *testing.T) {
 func TestClampedExpiryDoesNotShortenTTL(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		parked := timestamppb.New(time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC))
-		id := m.enqueue(&pb.NewTask{Queue: "q", Kind: "k", RunAt: parked, TtlSeconds: 86400})[0]
-		exported := m.get(id)
-		m.delete(id)
+		id := m.Enqueue(&pb.NewTask{Queue: "q", Kind: "k", RunAt: parked, TtlSeconds: 86400})[0]
+		exported := m.Get(id)
+		m.Delete(id)
 		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
-		m.must(m.tasks.RescheduleTask(m.ctx(), &pb.RescheduleTaskRequest{Id: id, DelaySeconds: 60}))
-		got := m.get(id)
+		m.Must(m.Tasks.RescheduleTask(m.Ctx(), &pb.RescheduleTaskRequest{Id: id, DelaySeconds: 60}))
+		got := m.Get(id)
 		if ttl := got.GetExpiresAt().AsTime().Sub(got.GetRunAt().AsTime()); ttl < 24*time.Hour {
 			t.Errorf("got a TTL of %s, want at least 24h", ttl)
 		}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -22,11 +23,11 @@ type handlerScopes struct {
 func startHandlerScopes(t *testing.T) *handlerScopes {
 	group, root := startGuarded(t, 1)
 	s := &handlerScopes{member: group[0]}
-	s.admin = withToken(s.ctx(), root)
+	s.admin = rpctest.WithToken(s.Ctx(), root)
 	caller := func(name string, grants ...*pb.Grant) context.Context {
-		token, err := pb.NewAccessServiceClient(s.conn).CreateToken(s.admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
-		s.check(err)
-		return withToken(s.ctx(), token.GetSecret())
+		token, err := pb.NewAccessServiceClient(s.Conn).CreateToken(s.admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
+		s.Check(err)
+		return rpctest.WithToken(s.Ctx(), token.GetSecret())
 	}
 	mail := &pb.Grant{Role: "operator", Queues: []string{"mail"}}
 	s.narrow = caller("narrow", mail)
@@ -36,31 +37,31 @@ func startHandlerScopes(t *testing.T) *handlerScopes {
 
 // add enqueues a task with the payload "old" and the unique key "u".
 func (s *handlerScopes) add(ttlSeconds float64) string {
-	out, err := s.tasks.Enqueue(s.admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
+	out, err := s.Tasks.Enqueue(s.admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
 		Queue: "mail", Kind: "send", Payload: []byte("old"), UniqueKey: "u", TtlSeconds: ttlSeconds,
 		OnFailure: &pb.FailureHandler{Kind: "refund", Queue: "billing"},
 	}}})
-	s.check(err)
+	s.Check(err)
 	return out.GetResults()[0].GetTaskId()
 }
 
 func (s *handlerScopes) expectPayload(id, want string) {
-	s.t.Helper()
-	out, err := s.tasks.GetTask(s.admin, &pb.GetTaskRequest{Id: id})
-	s.check(err)
+	s.T.Helper()
+	out, err := s.Tasks.GetTask(s.admin, &pb.GetTaskRequest{Id: id})
+	s.Check(err)
 	if got := string(out.GetTask().GetPayload()); got != want {
-		s.t.Errorf("got the payload %q, want %q", got, want)
+		s.T.Errorf("got the payload %q, want %q", got, want)
 	}
 }
 
 // expectWideOnly checks that only the wide caller can give a task the payload "new".
 func (s *handlerScopes) expectWideOnly(id string, change func(context.Context) error) {
-	s.t.Helper()
+	s.T.Helper()
 	if err := change(s.narrow); status.Code(err) != codes.PermissionDenied {
-		s.t.Errorf("got %v, want PermissionDenied", err)
+		s.T.Errorf("got %v, want PermissionDenied", err)
 	}
 	s.expectPayload(id, "old")
-	s.check(change(s.wide))
+	s.Check(change(s.wide))
 	s.expectPayload(id, "new")
 }
 
@@ -69,67 +70,67 @@ func debouncedMail(kind string) *pb.NewTask {
 }
 
 func TestEditedPayloadNeedsTheHandlersQueue(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		s := startHandlerScopes(t)
-		_, err := s.queues.DrainQueue(s.admin, &pb.DrainQueueRequest{Name: "billing"})
-		s.check(err)
+		_, err := s.Queues.DrainQueue(s.admin, &pb.DrainQueueRequest{Name: "billing"})
+		s.Check(err)
 		dead := s.add(0.1)
 		time.Sleep(time.Second)
-		list, err := s.tasks.ListTasks(s.admin, &pb.ListTasksRequest{Queue: "mail", Kind: "refund"})
-		s.check(err)
+		list, err := s.Tasks.ListTasks(s.admin, &pb.ListTasksRequest{Queue: "mail", Kind: "refund"})
+		s.Check(err)
 		blocked := list.GetTasks()[0].GetId()
 
-		_, err = pb.NewStepServiceClient(s.conn).SignalTask(s.narrow, &pb.SignalTaskRequest{TaskId: blocked, Name: "approval"})
+		_, err = pb.NewStepServiceClient(s.Conn).SignalTask(s.narrow, &pb.SignalTaskRequest{TaskId: blocked, Name: "approval"})
 		if status.Code(err) != codes.PermissionDenied {
 			t.Errorf("a signal to the blocked failure task: got %v, want PermissionDenied", err)
 		}
 		s.expectWideOnly(blocked, func(ctx context.Context) error {
-			_, err := s.tasks.EditTasks(ctx, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: blocked, Payload: []byte("new")}}})
+			_, err := s.Tasks.EditTasks(ctx, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: blocked, Payload: []byte("new")}}})
 			return err
 		})
 		s.expectWideOnly(dead, func(ctx context.Context) error {
-			_, err := s.tasks.CorrectTasks(ctx, &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("new")}}})
+			_, err := s.Tasks.CorrectTasks(ctx, &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("new")}}})
 			return err
 		})
 	})
 }
 
 func TestUnchangedPayloadNeedsNoHandlersQueue(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		s := startHandlerScopes(t)
 		dead := s.add(0.1)
 		time.Sleep(time.Second)
-		_, err := s.tasks.EditTasks(s.narrow, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: dead, Priority: new(uint32(9))}}})
-		s.check(err)
-		_, err = s.tasks.RetryTasks(s.narrow, &pb.RetryTasksRequest{Ids: []string{dead}})
-		s.check(err)
-		_, err = s.tasks.Enqueue(s.narrow, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("other")}})
-		s.check(err)
+		_, err := s.Tasks.EditTasks(s.narrow, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: dead, Priority: new(uint32(9))}}})
+		s.Check(err)
+		_, err = s.Tasks.RetryTasks(s.narrow, &pb.RetryTasksRequest{Ids: []string{dead}})
+		s.Check(err)
+		_, err = s.Tasks.Enqueue(s.narrow, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("other")}})
+		s.Check(err)
 		s.expectPayload(dead, "old")
 	})
 }
 
 func TestDebounceNeedsTheHandlersQueue(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		s := startHandlerScopes(t)
 		s.expectWideOnly(s.add(0), func(ctx context.Context) error {
-			_, err := s.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("send")}})
+			_, err := s.Tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: []*pb.NewTask{debouncedMail("send")}})
 			return err
 		})
 	})
 }
 
 func TestScheduleCannotDebounceIntoTheHandlersQueue(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		s := startHandlerScopes(t)
-		schedules := pb.NewScheduleServiceClient(s.conn)
+		schedules := pb.NewScheduleServiceClient(s.Conn)
 		_, err := schedules.PutSchedule(s.narrow, &pb.PutScheduleRequest{
 			Name: "s", Spec: &pb.ScheduleSpec{Expression: "@hourly"}, Task: debouncedMail("send"),
 		})
-		s.check(err)
+		s.Check(err)
 		holder := s.add(0)
 		fired, err := schedules.TriggerSchedule(s.narrow, &pb.TriggerScheduleRequest{Name: "s"})
-		s.check(err)
+		s.Check(err)
 		s.expectPayload(holder, "old")
 		s.expectPayload(fired.GetTaskId(), "new")
 	})
@@ -138,16 +139,16 @@ func TestScheduleCannotDebounceIntoTheHandlersQueue(t *testing.T) {
 func TestOnlyAnUnrestrictedCallbackDebouncesIntoTheHandlersQueue(t *testing.T) {
 	for restricted, want := range map[bool]string{true: "old", false: "new"} {
 		t.Run(want, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				s := startHandlerScopes(t)
 				author := s.admin
 				if restricted {
 					author = s.narrow
 				}
-				created, err := s.batches.CreateBatch(author, &pb.CreateBatchRequest{OnComplete: debouncedMail("send")})
-				s.check(err)
+				created, err := s.Batches.CreateBatch(author, &pb.CreateBatchRequest{OnComplete: debouncedMail("send")})
+				s.Check(err)
 				holder := s.add(0)
-				s.must(s.batches.CloseBatch(author, &pb.CloseBatchRequest{Id: created.GetBatch().GetId()}))
+				s.Must(s.Batches.CloseBatch(author, &pb.CloseBatchRequest{Id: created.GetBatch().GetId()}))
 				s.expectPayload(holder, want)
 			})
 		})

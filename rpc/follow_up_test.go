@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -17,7 +18,7 @@ func addedBy(l *pb.LeasedTask) *pb.BatchMember {
 
 // refusalOf sends a request, and returns the reason for which it or its last task was refused, or "".
 func (m *member) refusalOf(ctx context.Context, req *pb.EnqueueRequest) string {
-	out, err := m.tasks.Enqueue(ctx, req)
+	out, err := m.Tasks.Enqueue(ctx, req)
 	if err != nil {
 		return reasonOfError(err)
 	}
@@ -25,7 +26,7 @@ func (m *member) refusalOf(ctx context.Context, req *pb.EnqueueRequest) string {
 }
 
 func (m *member) addFollowUp(l *pb.LeasedTask, queue string, size int) (refusal string) {
-	return m.refusalOf(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, size), AddedBy: addedBy(l)}}})
+	return m.refusalOf(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, size), AddedBy: addedBy(l)}}})
 }
 
 // TestChainDrainsAFullQuota gives each task one attempt. The follow-ups are so large that some must wait for the second stage.
@@ -36,21 +37,21 @@ func TestChainDrainsAFullQuota(t *testing.T) {
 		if len(ids) != 10 || refusal.GetReason() != "quota_exceeded" {
 			t.Fatalf("got %d tasks and %v, want a quota that is full with 10", len(ids), refusal)
 		}
-		first, second := m.session("a.in"), m.session("a.next")
+		first, second := m.Session("a.in"), m.Session("a.next")
 		completed, drained, delayed := 0, 0, 0
 		for completed < len(ids) {
-			l := m.leaseNext(first)
+			l := m.LeaseNext(first)
 			if m.addFollowUp(l, "a.next", 100_000) == "" {
 				completed++
-				m.completeWith(l, nil)
+				m.CompleteWith(l, nil)
 				continue
 			}
 			delayed++
-			if m.failWith(l, "refused"); m.get(l.GetId()).GetState() == pb.Task_dead_letter {
+			if m.FailWith(l, "refused"); m.Get(l.GetId()).GetState() == pb.Task_dead_letter {
 				t.Fatalf("task %s is a dead letter after %d tasks have completed", l.GetId(), completed)
 			}
 			for ; drained < completed; drained++ {
-				m.completeWith(m.leaseNext(second), nil)
+				m.CompleteWith(m.LeaseNext(second), nil)
 			}
 		}
 		if delayed == 0 {
@@ -60,30 +61,30 @@ func TestChainDrainsAFullQuota(t *testing.T) {
 }
 
 func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		m, follower := group[0], group[1]
-		admin := withToken(m.ctx(), root)
+		admin := rpctest.WithToken(m.Ctx(), root)
 		caller := func(name string, grants ...*pb.Grant) context.Context {
-			token, err := pb.NewAccessServiceClient(m.conn).CreateToken(admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
-			m.check(err)
-			return withToken(m.ctx(), token.GetSecret())
+			token, err := pb.NewAccessServiceClient(m.Conn).CreateToken(admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
+			m.Check(err)
+			return rpctest.WithToken(m.Ctx(), token.GetSecret())
 		}
 		team := caller("a", &pb.Grant{Role: "producer", Queues: []string{"a.*"}}, &pb.Grant{Role: "worker", Queues: []string{"a.*"}})
 		lease := func(queue string) *pb.BatchMember {
-			m.must(m.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue}}}))
-			session, err := m.workers.OpenSession(admin, &pb.OpenSessionRequest{Worker: hello(queue).GetWorker()})
-			m.check(err)
-			out, err := m.workers.Lease(admin, &pb.LeaseRequest{SessionId: session.GetSessionId(), WaitSeconds: 5})
-			m.check(err)
+			m.Must(m.Tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue}}}))
+			session, err := m.Workers.OpenSession(admin, &pb.OpenSessionRequest{Worker: rpctest.Hello(queue).GetWorker()})
+			m.Check(err)
+			out, err := m.Workers.Lease(admin, &pb.LeaseRequest{SessionId: session.GetSessionId(), WaitSeconds: 5})
+			m.Check(err)
 			return addedBy(out.GetTasks()[0])
 		}
 		own, foreign, ended := lease("a.in"), lease("b.in"), lease("a.done")
-		m.must(m.workers.Complete(admin, &pb.CompleteRequest{TaskId: ended.GetTaskId(), Token: ended.GetToken()}))
-		batches := pb.NewBatchServiceClient(follower.conn)
+		m.Must(m.Workers.Complete(admin, &pb.CompleteRequest{TaskId: ended.GetTaskId(), Token: ended.GetToken()}))
+		batches := pb.NewBatchServiceClient(follower.Conn)
 		open, err := batches.CreateBatch(team, &pb.CreateBatchRequest{})
-		m.check(err)
-		m.must(m.quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: "a.*", Limits: &pb.QuotaLimits{MemoryBytes: 1}}))
+		m.Check(err)
+		m.Must(m.quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: "a.*", Limits: &pb.QuotaLimits{MemoryBytes: 1}}))
 
 		for _, c := range []struct {
 			name   string
@@ -104,12 +105,12 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 			enqueue := func(batch string) string {
 				return follower.refusalOf(c.caller, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a.in", BatchId: batch, AddedBy: c.lease}}})
 			}
-			_, graph := pb.NewWorkflowServiceClient(follower.conn).EnqueueGraph(c.caller, &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
+			_, graph := pb.NewWorkflowServiceClient(follower.Conn).EnqueueGraph(c.caller, &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
 				{Queue: "a.in", Ref: "child", Dependencies: []*pb.Dependency{{Ref: "parent"}}, AddedBy: c.lease},
 				{Queue: "a.in", Ref: "parent", AddedBy: c.lease},
 			}})
 			_, batch := batches.CreateBatch(c.caller, &pb.CreateBatchRequest{OnDeath: &pb.NewTask{Queue: "a.in"}, AddedBy: c.lease})
-			_, start := follower.steps().SignalTask(c.caller, &pb.SignalTaskRequest{
+			_, start := follower.Steps().SignalTask(c.caller, &pb.SignalTaskRequest{
 				Queue: "a.in", UniqueKey: c.name, Name: "inbox", MessageId: "1", Start: &pb.NewTask{AddedBy: c.lease},
 			})
 			for what, got := range map[string]string{
@@ -126,10 +127,10 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 
 func TestRunawayHandlerIsPaced(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(&pb.NewTask{Queue: "a.in"})
+		m.Enqueue(&pb.NewTask{Queue: "a.in"})
 		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
-		session := m.session("a.in")
-		l := m.leaseNext(session)
+		session := m.Session("a.in")
+		l := m.LeaseNext(session)
 		const size, pacePerMinute = 20_000, 4 << 20 / 60
 		for range 100 {
 			if got := m.addFollowUp(l, "a.next", size); got != "" && got != "rate_limited" {
@@ -151,7 +152,7 @@ func TestFullQuotasThatFeedEachOtherDrain(t *testing.T) {
 		other := map[string]string{"a.in": "b.out", "b.in": "a.out"}
 		for queue := range other {
 			for range 4 {
-				m.enqueue(&pb.NewTask{Queue: queue, Payload: make([]byte, size)})
+				m.Enqueue(&pb.NewTask{Queue: queue, Payload: make([]byte, size)})
 			}
 			m.setQuota(queue[:2]+"*", &pb.QuotaLimits{PayloadBytes: size})
 		}
@@ -162,14 +163,14 @@ func TestFullQuotasThatFeedEachOtherDrain(t *testing.T) {
 					if round == 100 {
 						t.Fatalf("the follow-up of a task in %s was refused for 50 minutes", queue)
 					}
-					l := m.leaseNext(m.session(queue))
+					l := m.LeaseNext(m.Session(queue))
 					if m.addFollowUp(l, other[queue], 3*size) == "" {
-						m.completeWith(l, nil)
+						m.CompleteWith(l, nil)
 						break
 					}
 					refusals++
-					m.failWith(l, "refused")
-					if got := m.get(l.GetId()); got.GetAttempt() != 0 {
+					m.FailWith(l, "refused")
+					if got := m.Get(l.GetId()); got.GetAttempt() != 0 {
 						t.Fatalf("got %d attempts after a refusal, want 0", got.GetAttempt())
 					}
 					time.Sleep(30 * time.Second)
@@ -186,21 +187,21 @@ func TestFollowUpsThatShareARequest(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		m.offer(3, func(int) *pb.NewTask { return &pb.NewTask{Queue: "in", MaxAttempts: 1} })
 		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
-		session := m.session("in")
-		large, outside, absent := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session)
+		session := m.Session("in")
+		large, outside, absent := m.LeaseNext(session), m.LeaseNext(session), m.LeaseNext(session)
 		shared := &pb.EnqueueRequest{Tasks: []*pb.NewTask{
 			{Queue: "b", AddedBy: addedBy(outside)},
 			{Queue: "a.next", Payload: make([]byte, 500_000), AddedBy: addedBy(large)},
 			{Queue: "a.next", Payload: []byte("from a producer")},
 		}}
 		for _, want := range []string{"quota_exceeded", "quota_exceeded", "rate_limited"} { // the pace begins with the second request
-			if got := m.refusalOf(m.ctx(), shared); got != want {
+			if got := m.refusalOf(m.Ctx(), shared); got != want {
 				t.Fatalf("got the reason %q, want %q", got, want)
 			}
 		}
 		for l, want := range map[*pb.LeasedTask]bool{large: false, outside: false, absent: true} {
-			m.failWith(l, "failed")
-			if got := m.get(l.GetId()).GetState(); (got == pb.Task_dead_letter) != want {
+			m.FailWith(l, "failed")
+			if got := m.Get(l.GetId()).GetState(); (got == pb.Task_dead_letter) != want {
 				t.Errorf("task %s is %v, want a dead letter: %v", l.GetId(), got, want)
 			}
 		}
@@ -209,9 +210,9 @@ func TestFollowUpsThatShareARequest(t *testing.T) {
 
 func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(&pb.NewTask{Queue: "a.in"})
+		m.Enqueue(&pb.NewTask{Queue: "a.in"})
 		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
-		session := m.session("a.in")
+		session := m.Session("a.in")
 		var want []string
 		send := func(by *pb.BatchMember) {
 			t.Helper()
@@ -219,8 +220,8 @@ func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
 			for range 3 {
 				req.Tasks = append(req.Tasks, &pb.NewTask{Queue: "a.next", Payload: make([]byte, 500_000), AddedBy: by})
 			}
-			out, err := m.tasks.Enqueue(m.ctx(), req)
-			m.check(err)
+			out, err := m.Tasks.Enqueue(m.Ctx(), req)
+			m.Check(err)
 			var got []string
 			for _, r := range out.GetResults() {
 				got = append(got, cmp.Or(r.GetTaskId(), fmt.Sprint(r.GetError())))
@@ -232,12 +233,12 @@ func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
 				t.Fatalf("got %v and %d bytes, want %v and three payloads", got, use, want)
 			}
 		}
-		first := m.leaseNext(session)
+		first := m.LeaseNext(session)
 		send(addedBy(first))
 		send(addedBy(first))
-		m.must(m.workers.Release(m.ctx(), &pb.ReleaseRequest{TaskId: first.GetId(), Token: first.GetToken()}))
+		m.Must(m.Workers.Release(m.Ctx(), &pb.ReleaseRequest{TaskId: first.GetId(), Token: first.GetToken()}))
 		send(addedBy(first))
-		send(addedBy(m.leaseNext(session)))
+		send(addedBy(m.LeaseNext(session)))
 		send(nil)
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -21,35 +22,35 @@ import (
 
 // TestFollowerForwardsRequests sends unary and streaming requests to a follower.
 func TestFollowerForwardsRequests(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 2)
 		lead, m := group[0], group[1]
-		ids := m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("x")})
-		got, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0]})
+		ids := m.Enqueue(&pb.NewTask{Queue: "q", Payload: []byte("x")})
+		got, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[0]})
 		if err != nil || string(got.GetTask().GetPayload()) != "x" || got.GetLag() != nil {
 			t.Errorf("%v %v", got, err)
 		}
 		// The leader's errors are passed through unchanged.
-		_, err = m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "none"})
-		_, want := lead.queues.GetQueue(lead.ctx(), &pb.GetQueueRequest{Name: "none"})
+		_, err = m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "none"})
+		_, want := lead.Queues.GetQueue(lead.Ctx(), &pb.GetQueueRequest{Name: "none"})
 		if status.Code(err) != codes.NotFound || err.Error() != want.Error() || fault.Reason(status.Convert(err)) != "not_found" {
 			t.Errorf("%v, from the leader itself %v", err, want)
 		}
 		// A request that is marked as forwarded is not forwarded again.
-		marked := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1")
-		if _, err := m.queues.GetQueue(marked, &pb.GetQueueRequest{Name: "q"}); fault.Reason(status.Convert(err)) != "not_leader" {
+		marked := metadata.AppendToOutgoingContext(m.Ctx(), members.ForwardedHeader, "1")
+		if _, err := m.Queues.GetQueue(marked, &pb.GetQueueRequest{Name: "q"}); fault.Reason(status.Convert(err)) != "not_leader" {
 			t.Errorf("forwarded twice: %v", err)
 		}
 		// A worker stream is proxied through the follower.
-		w := m.work(hello("q"), 4)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		leased := w.tasks[0]
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_Completed{
+		w := m.Work(rpctest.Hello("q"), 4)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		leased := w.Tasks[0]
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_Completed{
 			Completed: []byte("done")}}}})
-		w.until(func() bool { return len(w.acked) == 1 })
+		w.Until(func() bool { return len(w.Acked) == 1 })
 		// A stale read is served by the follower, and reports its lag.
-		lead.until("the follower has it", func() bool {
-			got, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true})
+		lead.Until("the follower has it", func() bool {
+			got, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true})
 			if err != nil {
 				return false
 			}
@@ -64,30 +65,30 @@ func TestFollowerForwardsRequests(t *testing.T) {
 // TestRequestsFailWithoutLeader checks that requests fail with a clear error before their deadline, while stale reads and GetStatus still
 // work.
 func TestRequestsFailWithoutLeader(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 2)
 		lead, m := group[0], group[1]
-		ids := m.enqueue(&pb.NewTask{Queue: "q"})
-		lead.until("the follower has it", func() bool {
-			_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true})
+		ids := m.Enqueue(&pb.NewTask{Queue: "q"})
+		lead.Until("the follower has it", func() bool {
+			_, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true})
 			return err == nil
 		})
-		w := m.work(hello("q"), 1)
+		w := m.Work(rpctest.Hello("q"), 1)
 		lead.handOver(group)
-		if s := w.end(); s.Code() != codes.Unavailable {
+		if s := w.End(); s.Code() != codes.Unavailable {
 			t.Errorf("the stream ended with %v, want Unavailable", s)
 		}
-		lead.stop()
-		m.until("it leads no longer", func() bool { return !m.node.Serving() && m.node.OtherLeader() == "" })
+		lead.Stop()
+		m.Until("it leads no longer", func() bool { return !m.Node.Serving() && m.Node.OtherLeader() == "" })
 		begun := time.Now()
-		_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0]})
-		if s := status.Convert(err); s.Code() != codes.Unavailable || fault.Reason(s) != "not_leader" || since(begun) != members.LeaderPatience {
-			t.Errorf("got %v after %s", err, since(begun))
+		_, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[0]})
+		if s := status.Convert(err); s.Code() != codes.Unavailable || fault.Reason(s) != "not_leader" || rpctest.Since(begun) != members.LeaderPatience {
+			t.Errorf("got %v after %s", err, rpctest.Since(begun))
 		}
-		if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true}); err != nil {
+		if _, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true}); err != nil {
 			t.Errorf("stale: %v", err)
 		}
-		if st, err := m.cluster.GetStatus(m.ctx(), &pb.GetStatusRequest{}); err != nil || len(st.GetMembers()) != 2 {
+		if st, err := m.Cluster.GetStatus(m.Ctx(), &pb.GetStatusRequest{}); err != nil || len(st.GetMembers()) != 2 {
 			t.Errorf("%v %v", st, err)
 		}
 	})
@@ -111,18 +112,18 @@ func (n *deposedNode) Read(ctx context.Context, stale bool, fn func(*raftfsm.Vie
 // outcome, and is not run again.
 func TestPartlyAppliedRequestIsNotRepeated(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		parent := m.enqueue(&pb.NewTask{Queue: "parents"})[0]
-		w := m.work(hello("parents"), 1)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: parent, Token: w.tasks[0].GetToken(), Result: &pb.Outcome_Completed{}}}})
-		w.until(func() bool { return len(w.acked) == 1 })
+		parent := m.Enqueue(&pb.NewTask{Queue: "parents"})[0]
+		w := m.Work(rpctest.Hello("parents"), 1)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: parent, Token: w.Tasks[0].GetToken(), Result: &pb.Outcome_Completed{}}}})
+		w.Until(func() bool { return len(w.Acked) == 1 })
 
 		for queue, why := range map[string]error{"deposed": &raftfsm.NotLeaderError{}, "stopped": raftfsm.ErrStopped} {
-			tasks := &taskService{node: &deposedNode{Node: m.node, why: why}, limits: m.server.cfg.Limits, now: time.Now}
-			list := some(message.PartTasks+1, queue)
+			tasks := &taskService{node: &deposedNode{Node: m.Node, why: why}, limits: m.server.cfg.Limits, now: time.Now}
+			list := rpctest.Some(message.PartTasks+1, queue)
 			list[message.PartTasks].DependsOn = []string{parent} // the parent has finished, so the second part reads the history
 			info := &grpc.UnaryServerInfo{FullMethod: pb.TaskService_Enqueue_FullMethodName}
-			_, err := m.server.forward.Unary(node.BeginCall(t.Context(), m.node.Timeline()), &pb.EnqueueRequest{Tasks: list}, info, func(ctx context.Context, req any) (any, error) {
+			_, err := m.server.forward.Unary(node.BeginCall(t.Context(), m.Node.Timeline()), &pb.EnqueueRequest{Tasks: list}, info, func(ctx context.Context, req any) (any, error) {
 				// Enqueue converts the error itself, but other handlers rely on the forwarder.
 				reply, _, err := tasks.enqueueParts(ctx, req.(*pb.EnqueueRequest))
 				return reply, err

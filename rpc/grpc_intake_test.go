@@ -20,20 +20,20 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func withRequestMemory(size int64) memberOption {
-	return func(_ *raftfsm.Config, c *Config) { c.RequestMemory = size }
+func withRequestMemory(size int64) rpctest.Option {
+	return rpctest.WithAPI(func(c *Config) { c.RequestMemory = size })
 }
 
 // TestAuthenticationPrecedesDecoding sends no message over gRPC, so a server that read first would never respond.
 func TestAuthenticationPrecedesDecoding(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, _ := startGuarded(t, 2)
 		unknown, _ := access.NewToken()
 		for _, m := range group {
@@ -41,8 +41,8 @@ func TestAuthenticationPrecedesDecoding(t *testing.T) {
 				if !strings.HasPrefix(name, "/rowlock.v1.") {
 					continue
 				}
-				for _, ctx := range []context.Context{m.ctx(), withToken(m.ctx(), unknown)} {
-					stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)
+				for _, ctx := range []context.Context{m.Ctx(), rpctest.WithToken(m.Ctx(), unknown)} {
+					stream, err := m.Conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)
 					if err == nil {
 						err = stream.RecvMsg(&pb.Task{})
 					}
@@ -64,12 +64,12 @@ func TestAuthenticationPrecedesDecoding(t *testing.T) {
 }
 
 func TestWaitingAuthenticationsAreLimited(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		follower, mayWait := group[1], false
-		follower.until("the leader is known", func() bool { return follower.node.OtherLeader() != "" })
+		follower.Until("the leader is known", func() bool { return follower.Node.OtherLeader() != "" })
 		i := &interceptor{checkCluster: new(Server).checkCluster, guard: access.New(access.Config{
-			Node: follower.node, Bootstrap: follower.server.cfg.Bootstrap, Now: time.Now, Logger: follower.server.cfg.Logger,
+			Node: follower.Node, Bootstrap: follower.server.cfg.Bootstrap, Now: time.Now, Logger: follower.server.cfg.Logger,
 			CatchUp: func(ctx context.Context) error {
 				mayWait = ctx.Err() == nil
 				return ctx.Err()
@@ -87,25 +87,25 @@ func TestWaitingAuthenticationsAreLimited(t *testing.T) {
 }
 
 func TestListsAreBoundedOnEveryPath(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		group := startGroup(t, 2)
 		leader, follower := group[0], group[1]
-		peer, err := follower.server.peers.Conn(follower.node.OtherLeader())
-		leader.check(err)
+		peer, err := follower.server.peers.Conn(follower.Node.OtherLeader())
+		leader.Check(err)
 		const n, limit = 500_000, 16 << 20
 		tasks := listShape((&pb.EnqueueRequest{}).ProtoReflect().Descriptor().Fields().ByName("tasks"), n)
 		outcomes := listShape((&pb.WorkRequest{}).ProtoReflect().Descriptor().Fields().ByName("outcomes"), n)
-		for path, conn := range map[string]grpc.ClientConnInterface{"leader": leader.conn, "follower": follower.conn, "Raft port": peer} {
+		for path, conn := range map[string]grpc.ClientConnInterface{"leader": leader.Conn, "follower": follower.Conn, "Raft port": peer} {
 			for method, s := range map[string]shape{pb.TaskService_Enqueue_FullMethodName: tasks, pb.WorkerService_Work_FullMethodName: outcomes} {
 				for _, compression := range []string{"identity", gzip.Name} {
-					got := allocated(limit, func() { err = sendRaw(leader.ctx(), conn, method, s.wire, grpc.UseCompressor(compression)) })
+					got := allocated(limit, func() { err = sendRaw(leader.Ctx(), conn, method, s.wire, grpc.UseCompressor(compression)) })
 					if got > limit || status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "too many elements") {
 						t.Errorf("%s, %s, %s: allocated %d: %v", path, method, compression, got, err)
 					}
 				}
 			}
 		}
-		if code, text := follower.call("POST", "/v1/tasks", "{"+tasks.json+"}"); code != 400 || !strings.Contains(text, "too many elements") {
+		if code, text := follower.Call("POST", "/v1/tasks", "{"+tasks.json+"}"); code != 400 || !strings.Contains(text, "too many elements") {
 			t.Errorf("HTTP: %d %s", code, text)
 		}
 	})
@@ -114,10 +114,10 @@ func TestListsAreBoundedOnEveryPath(t *testing.T) {
 func TestCompressedRequests(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		enqueue := func(payload []byte) (*pb.EnqueueResponse, error) {
-			return m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: payload}}}, grpc.UseCompressor(gzip.Name))
+			return m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: payload}}}, grpc.UseCompressor(gzip.Name))
 		}
 		payload := bytes.Repeat([]byte("rowlock"), 30_000)
-		if out, err := enqueue(payload); err != nil || !bytes.Equal(m.get(out.GetResults()[0].GetTaskId()).GetPayload(), payload) {
+		if out, err := enqueue(payload); err != nil || !bytes.Equal(m.Get(out.GetResults()[0].GetTaskId()).GetPayload(), payload) {
 			t.Errorf("the payload was not stored intact: %v", err)
 		}
 		if _, err := enqueue(make([]byte, 2*message.MaxMessage)); fault.Reason(status.Convert(err)) != "too_large" {
@@ -130,36 +130,36 @@ func TestCompressedRequests(t *testing.T) {
 func TestStalledSenderIsEvicted(t *testing.T) {
 	for _, protocol := range []string{"HTTP", "gRPC"} {
 		t.Run(protocol, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				m := start(t, withRequestMemory(256<<10))
-				transport := m.http.Transport.(*http.Transport).Clone()
+				transport := m.HTTP.Transport.(*http.Transport).Clone()
 				transport.Protocols = new(http.Protocols)
 				defer transport.CloseIdleConnections()
 				transport.Protocols.SetHTTP1(protocol == "HTTP")
 				transport.Protocols.SetUnencryptedHTTP2(protocol == "gRPC")
-				address := m.server.HTTPAddr() + "/v1/tasks"
+				address := m.Server.HTTPAddr() + "/v1/tasks"
 				if protocol == "gRPC" {
-					address = m.server.APIAddr() + pb.TaskService_Enqueue_FullMethodName
+					address = m.Server.APIAddr() + pb.TaskService_Enqueue_FullMethodName
 				}
 				body, feed := io.Pipe()
 				defer feed.Close()
 				go feed.Write(append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, 100<<10)...))
-				r, _ := http.NewRequestWithContext(m.ctx(), "POST", "http://"+address, body)
+				r, _ := http.NewRequestWithContext(m.Ctx(), "POST", "http://"+address, body)
 				r.Header.Set("Content-Type", "application/grpc")
 				responses := make(chan *http.Response, 1)
 				go func() {
 					response, _ := transport.RoundTrip(r)
 					responses <- response
 				}()
-				m.until("the stalled request is charged", func() bool { return m.metric("rowlock_api_request_memory_bytes") > 100<<10 })
+				m.Until("the stalled request is charged", func() bool { return m.Metric("rowlock_api_request_memory_bytes") > 100<<10 })
 
-				_, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: m.enqueue(some(1, "q")...)[0], Token: 1, Result: make([]byte, 64<<10)})
-				if status.Code(err) != codes.FailedPrecondition || m.metric("rowlock_api_requests_shed_total") != 0 {
+				_, err := m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: m.Enqueue(rpctest.Some(1, "q")...)[0], Token: 1, Result: make([]byte, 64<<10)})
+				if status.Code(err) != codes.FailedPrecondition || m.Metric("rowlock_api_requests_shed_total") != 0 {
 					t.Errorf("an outcome did not reach its handler undisturbed: %v", err)
 				}
 				large := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}}
-				m.until("a large request is admitted", func() bool {
-					if _, err = m.tasks.Enqueue(m.life, large); err != nil && fault.Reason(status.Convert(err)) != "overloaded" {
+				m.Until("a large request is admitted", func() bool {
+					if _, err = m.Tasks.Enqueue(m.Life, large); err != nil && fault.Reason(status.Convert(err)) != "overloaded" {
 						t.Fatal(err)
 					}
 					return err == nil
@@ -167,7 +167,7 @@ func TestStalledSenderIsEvicted(t *testing.T) {
 				if got := <-responses; got == nil || got.StatusCode != http.StatusTooManyRequests && got.Header.Get("Grpc-Status") != "8" {
 					t.Errorf("the stalled request got %+v", got)
 				}
-				m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+				m.Until("all memory is released", func() bool { return m.Metric("rowlock_api_request_memory_bytes") == 0 })
 			})
 		})
 	}
@@ -175,17 +175,17 @@ func TestStalledSenderIsEvicted(t *testing.T) {
 
 // TestBurstIsServedByRetries sends far more at once than the budget holds. Each request must be applied exactly once.
 func TestBurstIsServedByRetries(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		m := start(t, withRequestMemory(1<<20))
 		const clients = 32
 		request := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200<<10)}}}
 
 		// One request stays in progress until the first refusal, so the overload does not depend on scheduling.
 		wire, err := proto.Marshal(request)
-		m.check(err)
+		m.Check(err)
 		body := &io.LimitedReader{R: bytes.NewReader(wire), N: int64(len(wire))}
 		inProgress := m.server.budget.NewRequest()
-		m.check(inProgress.ReadSized(m.ctx(), body, nil, &pb.EnqueueRequest{}))
+		m.Check(inProgress.ReadSized(m.Ctx(), body, nil, &pb.EnqueueRequest{}))
 		finish := sync.OnceFunc(inProgress.Release)
 		defer finish()
 
@@ -193,11 +193,11 @@ func TestBurstIsServedByRetries(t *testing.T) {
 		var group sync.WaitGroup
 		for range clients {
 			group.Go(func() {
-				_, err := m.tasks.Enqueue(m.life, request)
+				_, err := m.Tasks.Enqueue(m.Life, request)
 				for err != nil && fault.Reason(status.Convert(err)) == "overloaded" {
 					refusals.Add(1)
 					finish()
-					_, err = m.tasks.Enqueue(m.life, request)
+					_, err = m.Tasks.Enqueue(m.Life, request)
 				}
 				if err != nil {
 					t.Error(err)
@@ -209,7 +209,7 @@ func TestBurstIsServedByRetries(t *testing.T) {
 		if refusals.Load() == 0 {
 			t.Error("no request was refused as overloaded")
 		}
-		out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
+		out, err := pb.NewOperationServiceClient(m.Conn).CountOperation(m.Ctx(), &pb.CountOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q"},
 		})
 		if err != nil || out.GetMatched() != clients {
@@ -221,8 +221,8 @@ func TestBurstIsServedByRetries(t *testing.T) {
 func TestReflectionStreamsAreLimited(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for i := range maxReflectionStreams + 1 {
-			stream, err := reflectionpb.NewServerReflectionClient(m.conn).ServerReflectionInfo(m.ctx())
-			m.check(err)
+			stream, err := reflectionpb.NewServerReflectionClient(m.Conn).ServerReflectionInfo(m.Ctx())
+			m.Check(err)
 			stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
 			if _, err := stream.Recv(); (err == nil) != (i < maxReflectionStreams) {
 				t.Errorf("stream %d: %v", i, err)

@@ -5,12 +5,13 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestHandoverFailsNoRequest checks that no request to any member fails during leadership transfers, even though the clients do not retry.
 func TestHandoverFailsNoRequest(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 3)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -19,9 +20,9 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 			for range 4 {
 				callers.Go(func() {
 					for ctx.Err() == nil {
-						_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}}})
+						_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}}})
 						if err != nil {
-							t.Errorf("%s: %v", m.node.Status().NodeID, err)
+							t.Errorf("%s: %v", m.Node.Status().NodeID, err)
 							return
 						}
 					}

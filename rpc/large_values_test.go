@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
@@ -13,9 +14,9 @@ import (
 
 // enqueueLarge enqueues n tasks with payloads of the given size, in turn to each of some queues.
 func (m *member) enqueueLarge(n, queues, size int) (ids []string) {
-	m.t.Helper()
+	m.T.Helper()
 	for i := range n {
-		ids = append(ids, m.enqueue(&pb.NewTask{Queue: fmt.Sprint("q", i%queues), Payload: make([]byte, size)})...)
+		ids = append(ids, m.Enqueue(&pb.NewTask{Queue: fmt.Sprint("q", i%queues), Payload: make([]byte, size)})...)
 	}
 	return ids
 }
@@ -25,16 +26,16 @@ func (m *member) enqueueLarge(n, queues, size int) (ids []string) {
 func TestLargeHistoryIsListedCompletely(t *testing.T) {
 	for _, queues := range []int{1, 16} { // the first reads of 16 queues exceed maxReadAhead
 		t.Run(fmt.Sprint(queues, " queues"), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				m := start(t, withoutCheckpoints)
 				ids := m.enqueueLarge(32, queues, 600<<10)
 				for i, id := range ids {
-					m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
+					m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
 					if i == 26 {
 						m.save() // writes a checkpoint
 					}
 				}
-				m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[8:14]}))
+				m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: ids[8:14]}))
 				want := slices.Delete(ids, 8, 14)
 				for name, req := range map[string]*pb.ListTasksRequest{
 					"oldest first":           {},
@@ -57,10 +58,10 @@ func TestLargeHistoryIsListedCompletely(t *testing.T) {
 }
 
 func (m *member) listIDs(req *pb.ListTasksRequest) (ids []string) {
-	m.t.Helper()
+	m.T.Helper()
 	for {
-		page, err := m.tasks.ListTasks(m.ctx(), req)
-		m.check(err)
+		page, err := m.Tasks.ListTasks(m.Ctx(), req)
+		m.Check(err)
 		for _, t := range page.GetTasks() {
 			ids = append(ids, t.GetId())
 		}
@@ -75,14 +76,14 @@ func (m *member) listIDs(req *pb.ListTasksRequest) (ids []string) {
 func TestStreamReceivesAllLargeTasks(t *testing.T) {
 	for _, level := range []uint32{5, task.SupportedLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				const n = 24
-				m := start(t, withSupportedLevel(level))
+				m := start(t, rpctest.WithSupportedLevel(level))
 				m.enqueueLarge(n, 1, 1<<20)
-				w := m.work(hello("q0"), n)
-				w.until(func() bool { return len(w.tasks) == n })
+				w := m.Work(rpctest.Hello("q0"), n)
+				w.Until(func() bool { return len(w.Tasks) == n })
 				again := 0
-				for _, leased := range w.tasks {
+				for _, leased := range w.Tasks {
 					if leased.GetAttempt() != 1 {
 						t.Errorf("task %s has attempt %d, want 1", leased.GetId(), leased.GetAttempt())
 					}
@@ -90,8 +91,8 @@ func TestStreamReceivesAllLargeTasks(t *testing.T) {
 						again++
 					}
 				}
-				if (again > 0) != (level == 5) || m.late() > 0 {
-					t.Errorf("%d tasks were leased twice, with %v late wake-ups; want some only at level 5, and none", again, m.late())
+				if (again > 0) != (level == 5) || m.LateWakeups() > 0 {
+					t.Errorf("%d tasks were leased twice, with %v late wake-ups; want some only at level 5, and none", again, m.LateWakeups())
 				}
 			})
 		})
@@ -99,17 +100,17 @@ func TestStreamReceivesAllLargeTasks(t *testing.T) {
 }
 
 func TestOperationStepsAreBoundedByBytes(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		const n = 3 * task.WorkBytes >> 20
 		m := start(t, withoutCheckpoints, withSlowLog)
 		m.enqueueLarge(n, 1, 1<<20)
-		started, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
+		started, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q0"},
 		})
-		m.check(err)
+		m.Check(err)
 		m.ended(started.GetOperation().GetId())
-		page, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, OmitPayload: true})
-		m.check(err)
+		page, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, OmitPayload: true})
+		m.Check(err)
 		steps := map[time.Time]int{} // the tasks of one step finish at the same time
 		for _, finished := range page.GetTasks() {
 			steps[finished.GetFinishedAt().AsTime()]++

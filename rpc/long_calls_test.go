@@ -11,42 +11,41 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func withConcurrency(r concurrencyLimits) memberOption {
-	return func(_ *raftfsm.Config, c *Config) { c.concurrency = r }
+func withConcurrency(r concurrencyLimits) rpctest.Option {
+	return rpctest.WithAPI(func(c *Config) { c.concurrency = r })
 }
 
 // short sends a short request, which must succeed while long requests are waiting.
 func (m *member) short(what, id string) {
-	m.t.Helper()
-	if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: id}); err != nil {
-		m.t.Errorf("a short call beside %s: %v", what, err)
+	m.T.Helper()
+	if _, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: id}); err != nil {
+		m.T.Errorf("a short call beside %s: %v", what, err)
 	}
 }
 
 // TestLongCallsAreLimitedPerConnection fills a connection with long requests of every kind. A further long request is rejected, and a short
 // one succeeds.
 func TestLongCallsAreLimitedPerConnection(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		m := start(t, withConcurrency(concurrencyLimits{streams: 5, long: 4, waiting: 100, http: 100, perLane: 100}))
-		id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
-		ctx, cancel := context.WithCancel(m.ctx())
+		id, session := m.Enqueue(rpctest.Some(1, "q")...)[0], m.Session("idle")
+		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()
-		watches := pb.NewWatchServiceClient(m.conn)
+		watches := pb.NewWatchServiceClient(m.Conn)
 		go func() { _, _ = watches.WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60}) }()         // until cancel
-		go func() { _, _ = m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 60}) }() // until cancel
-		m.until("both wait", func() bool { return m.metric("rowlock_task_waiters") == 1 && m.server.workers.Stats().Takers == 1 })
+		go func() { _, _ = m.Workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 60}) }() // until cancel
+		m.Until("both wait", func() bool { return m.Metric("rowlock_task_waiters") == 1 && m.WorkService.Stats().Takers == 1 })
 		watching, err := watches.Watch(ctx, &pb.WatchRequest{})
 		if err == nil {
 			_, err = watching.Recv()
 		}
-		m.check(err)
-		m.work(hello("idle"), 1)
+		m.Check(err)
+		m.Work(rpctest.Hello("idle"), 1)
 
 		for _, beyond := range []struct {
 			what string
@@ -57,7 +56,7 @@ func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 				return err
 			}},
 			{"Lease", func() error {
-				_, err := m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 5})
+				_, err := m.Workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 5})
 				return err
 			}},
 			{"Watch", func() error {
@@ -68,7 +67,7 @@ func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 				return err
 			}},
 			{"Work", func() error {
-				s, err := m.workers.Work(ctx)
+				s, err := m.Workers.Work(ctx)
 				if err == nil {
 					_, err = s.Recv()
 				}
@@ -80,12 +79,12 @@ func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 			}
 		}
 		m.short("long ones", id)
-		if got := m.lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // a Lease request without a wait is short
+		if got := m.Lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // a Lease request without a wait is short
 			t.Errorf("leased %v", got)
 		}
 		cancel() // frees their slots
-		m.until("others may wait", func() bool {
-			_, err := watches.WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: id, WaitSeconds: 0.001})
+		m.Until("others may wait", func() bool {
+			_, err := watches.WaitTask(m.Ctx(), &pb.WaitTaskRequest{Id: id, WaitSeconds: 0.001})
 			return err == nil
 		})
 	})
@@ -93,19 +92,19 @@ func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 
 // TestLongCallsAreLimitedOverHTTP checks the same limits for the gateway, whose requests share its in-process connections.
 func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		m := start(t, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 3, http: 5, perLane: 2}))
-		id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
-		ctx, cancel := context.WithCancel(m.ctx())
+		id, session := m.Enqueue(rpctest.Some(1, "q")...)[0], m.Session("idle")
+		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()
-		base := "http://" + m.server.HTTPAddr()
+		base := "http://" + m.Server.HTTPAddr()
 		get := func(path string) *http.Response {
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
 			if err != nil {
 				t.Error(err)
 				return &http.Response{}
 			}
-			resp, err := m.http.Do(req)
+			resp, err := m.HTTP.Do(req)
 			if err != nil {
 				return &http.Response{} // the test has ended
 			}
@@ -115,13 +114,13 @@ func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
 		for range 3 {
 			go get("/v1/tasks/" + id + ":wait?wait_seconds=60")
 		}
-		m.until("three wait for a task", func() bool { return m.metric("rowlock_task_waiters") == 3 })
+		m.Until("three wait for a task", func() bool { return m.Metric("rowlock_task_waiters") == 3 })
 		// The member's limit on waiters is reached, although the HTTP limit is not.
 		if resp := get("/v1/tasks/" + id + ":wait?wait_seconds=60"); resp.StatusCode != http.StatusTooManyRequests || resp.Header.Get("Retry-After") == "" {
 			t.Errorf("a fourth: %v", resp)
 		}
 		for range 2 {
-			resp := m.request(http.MethodGet, "/v1/events?heartbeat_seconds=1", "")
+			resp := m.Request(http.MethodGet, "/v1/events?heartbeat_seconds=1", "")
 			if _, err := io.ReadFull(resp.Body, make([]byte, 8)); err != nil || resp.StatusCode != http.StatusOK {
 				t.Fatalf("events: %d %v", resp.StatusCode, err)
 			}
@@ -129,10 +128,10 @@ func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
 		if resp := get("/v1/events"); resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
 			t.Errorf("a sixth long call: %v", resp)
 		}
-		if code, text := m.call("POST", fmt.Sprintf("/v1/sessions/%d:lease", session), `{"wait_seconds": 60}`); code != http.StatusTooManyRequests {
+		if code, text := m.Call("POST", fmt.Sprintf("/v1/sessions/%d:lease", session), `{"wait_seconds": 60}`); code != http.StatusTooManyRequests {
 			t.Errorf("a waiting Lease: %d %s", code, text)
 		}
-		if got := m.json("GET", "/v1/tasks/"+id, ""); !strings.Contains(got["task"].(map[string]any)["id"].(string), id) {
+		if got := m.JSON("GET", "/v1/tasks/"+id, ""); !strings.Contains(got["task"].(map[string]any)["id"].(string), id) {
 			t.Errorf("got %v", got)
 		}
 	})
@@ -141,19 +140,53 @@ func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
 // TestForwardedLongCallsDoNotBlockShortOnes checks that a follower can still forward short requests while long ones exceed the leader's
 // limit for one connection.
 func TestForwardedLongCallsDoNotBlockShortOnes(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 100, http: 100, perLane: 2}))
 		lead, follower := group[0], group[1]
-		id := follower.enqueue(some(1, "q")...)[0]
-		ctx, cancel := context.WithCancel(lead.ctx())
+		id := follower.Enqueue(rpctest.Some(1, "q")...)[0]
+		ctx, cancel := context.WithCancel(lead.Ctx())
 		defer cancel()
 		for range 5 {
-			conn := rpctest.GRPC(t, follower.server.cfg.Network, follower.server.APIAddr())
+			conn := rpctest.GRPC(t, follower.Network, follower.Server.APIAddr())
 			go func() { // ends with the test
 				_, _ = pb.NewWatchServiceClient(conn).WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60})
 			}()
 		}
-		lead.until("all wait at the leader", func() bool { return lead.metric("rowlock_task_waiters") == 5 })
+		lead.Until("all wait at the leader", func() bool { return lead.Metric("rowlock_task_waiters") == 5 })
 		follower.short("waiting ones at the leader", id)
+	})
+}
+
+// A Lease request that is refused because too many are waiting leases no task, even if it has a request ID.
+func TestRefusedLeaseTakesNoTask(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: 1, http: 100, perLane: 100}))
+		waiting := m.LeaseLater(&pb.LeaseRequest{SessionId: m.Session("idle"), WaitSeconds: 60})
+		m.Until("the first request waits", func() bool { return m.WorkService.Stats().Takers == 1 })
+		m.Enqueue(rpctest.Some(1, "q")...)
+
+		refused := &pb.LeaseRequest{SessionId: m.Session("q"), WaitSeconds: 60, RequestId: "refused"}
+		if _, err := m.Workers.Lease(m.Ctx(), refused); status.Code(err) != codes.ResourceExhausted {
+			t.Fatalf("got %v, want ResourceExhausted", err)
+		}
+		if got := m.Lease(&pb.LeaseRequest{SessionId: m.Session("q")}); len(got) != 1 {
+			t.Errorf("another worker leased %d tasks, want 1", len(got))
+		}
+
+		m.Enqueue(rpctest.Some(1, "idle")...)
+		<-waiting
+	})
+}
+
+func TestCheckpointIsReturnedWhenNoMoreRequestsMayWait(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: 1, http: 100, perLane: 100}))
+		id := m.Enqueue(rpctest.Some(1, "q")...)[0]
+		l, ends := m.LeaseNext(m.Session("q")), m.WaitFor(&pb.WaitTaskRequest{Id: id, WaitSeconds: 60})
+		m.ExpectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", "too_many_waiters")
+		m.SaveCheckpoint(l, "status", []byte("1"))
+		m.ExpectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", `"checkpoint_json":1`)
+		m.CompleteWith(l, nil)
+		<-ends
 	})
 }

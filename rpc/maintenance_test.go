@@ -14,7 +14,7 @@ import (
 
 func TestVacuumMember(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := pb.NewMaintenanceServiceClient(m.conn)
+		c := pb.NewMaintenanceServiceClient(m.Conn)
 		for name, x := range map[string]struct {
 			req  *pb.VacuumMemberRequest
 			code codes.Code
@@ -25,22 +25,22 @@ func TestVacuumMember(t *testing.T) {
 			"twice":        {&pb.VacuumMemberRequest{Files: []string{"log", "log"}}, codes.InvalidArgument, "files[1]"},
 			"rate":         {&pb.VacuumMemberRequest{BytesPerSecond: -1}, codes.InvalidArgument, "bytes_per_second"},
 		} {
-			stream, err := c.VacuumMember(m.ctx(), x.req)
-			m.check(err)
+			stream, err := c.VacuumMember(m.Ctx(), x.req)
+			m.Check(err)
 			_, err = stream.Recv()
 			if s := status.Convert(err); s.Code() != x.code || !strings.Contains(s.Message(), x.text) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		stream, err := c.VacuumMember(m.ctx(), &pb.VacuumMemberRequest{Member: "n1"})
-		m.check(err)
+		stream, err := c.VacuumMember(m.Ctx(), &pb.VacuumMemberRequest{Member: "n1"})
+		m.Check(err)
 		var done []string
 		for {
 			r, err := stream.Recv()
 			if errors.Is(err, io.EOF) {
 				break
 			}
-			m.check(err)
+			m.Check(err)
 			if r.GetDone() && r.GetAfterBytes() > 0 {
 				done = append(done, r.GetFile())
 			}

@@ -5,37 +5,37 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 func TestMetricsByKind(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		old := start(t, func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 2 })
-		group := growGroup(t, old, 3)
-		session := old.session("q")
+	rpctest.Simulate(t, func(t *testing.T) {
+		old := start(t, rpctest.WithAPI(func(c *Config) { c.MetricQueues = 2 }))
+		group := old.grow(3)
+		session := old.Session("q")
 		end := func(l *pb.LeasedTask, o *pb.Outcome) {
 			o.TaskId, o.Token = l.GetId(), l.GetToken()
-			old.must(old.workers.Exchange(old.ctx(), &pb.ExchangeRequest{SessionId: session, Outcomes: []*pb.Outcome{o}}))
+			old.Must(old.Workers.Exchange(old.Ctx(), &pb.ExchangeRequest{SessionId: session, Outcomes: []*pb.Outcome{o}}))
 		}
 		completed := &pb.Outcome{Result: &pb.Outcome_Completed{}}
 
-		old.enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
-		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}})
-		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Crashed{Crashed: "killed"}})
-		end(old.leaseNext(session), &pb.Outcome{Result: &pb.Outcome_Released{Released: true}})
-		l := old.leaseNext(session)
-		old.expectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, `"failed"`)
+		old.Enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
+		end(old.LeaseNext(session), &pb.Outcome{Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}})
+		end(old.LeaseNext(session), &pb.Outcome{Result: &pb.Outcome_Crashed{Crashed: "killed"}})
+		end(old.LeaseNext(session), &pb.Outcome{Result: &pb.Outcome_Released{Released: true}})
+		l := old.LeaseNext(session)
+		old.ExpectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, `"failed"`)
 		time.Sleep(3 * time.Second)
 		end(l, completed)
 		for _, kind := range []string{"", "third", otherKinds} {
-			old.enqueue(&pb.NewTask{Queue: "q", Kind: kind})
-			end(old.leaseNext(session), completed)
+			old.Enqueue(&pb.NewTask{Queue: "q", Kind: kind})
+			end(old.LeaseNext(session), completed)
 		}
 
 		const mailCompleted = "rowlock_kind_attempts_total mail completed q"
-		got := series(t, old.registry)
+		got := rpctest.Series(t, old.Registry)
 		for name, want := range map[string]float64{
 			mailCompleted: 1,
 			"rowlock_kind_attempts_total mail failed q":      2,
@@ -51,22 +51,22 @@ func TestMetricsByKind(t *testing.T) {
 				t.Errorf("%s is %v, want %v", name, got[name], want)
 			}
 		}
-		old.expectCall("GET", "/metrics", "", `rowlock_kind_attempt_seconds_sum{kind="mail",queue="q"} 3`)
+		old.ExpectCall("GET", "/metrics", "", `rowlock_kind_attempt_seconds_sum{kind="mail",queue="q"} 3`)
 
 		time.Sleep(2 * time.Second)
 		for _, m := range group {
-			if _, ok := series(t, m.registry)[mailCompleted]; !ok {
+			if _, ok := rpctest.Series(t, m.Registry)[mailCompleted]; !ok {
 				t.Error("a member lacks the series before a failover")
 			}
 		}
 		lead := old.handOver(group)
-		session = lead.session("q")
+		session = lead.Session("q")
 		for range 2 {
-			lead.enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
-			end(lead.leaseNext(session), completed)
+			lead.Enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
+			end(lead.LeaseNext(session), completed)
 		}
 		time.Sleep(2 * time.Second)
-		if a, b := series(t, lead.registry)[mailCompleted], series(t, old.registry)[mailCompleted]; a != 2 || b != 1 {
+		if a, b := rpctest.Series(t, lead.Registry)[mailCompleted], rpctest.Series(t, old.Registry)[mailCompleted]; a != 2 || b != 1 {
 			t.Errorf("the new leader exports %v and the old one %v, want 2 and 1", a, b)
 		}
 	})

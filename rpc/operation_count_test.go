@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -12,13 +13,13 @@ import (
 func TestCountStopsAtItsTimeLimit(t *testing.T) {
 	m := start(t)
 	const n = 700
-	m.enqueue(some(n, "q")...)
+	m.Enqueue(rpctest.Some(n, "q")...)
 	count := func(where string, within float64) *pb.CountOperationResponse {
 		t.Helper()
-		out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
+		out, err := pb.NewOperationServiceClient(m.Conn).CountOperation(m.Ctx(), &pb.CountOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Where: where}, WithinSeconds: within,
 		})
-		m.check(err)
+		m.Check(err)
 		return out
 	}
 	const slow = `[1].exists(x, x == 1)`
@@ -30,7 +31,7 @@ func TestCountStopsAtItsTimeLimit(t *testing.T) {
 			t.Errorf("%d of %d, complete: %t, %d examples", out.GetMatched(), n, out.GetComplete(), len(out.GetExamples()))
 		}
 	}
-	_, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_cancel, WithinSeconds: -1})
+	_, err := pb.NewOperationServiceClient(m.Conn).CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_cancel, WithinSeconds: -1})
 	if err == nil || !strings.Contains(err.Error(), "within_seconds") {
 		t.Errorf("less than no time: %v", err)
 	}

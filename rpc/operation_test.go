@@ -8,35 +8,16 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// deadLetter creates one dead letter in the queue for each error message.
-func (m *member) deadLetter(queue string, session uint64, errors ...string) []string {
-	m.t.Helper()
-	ids := m.enqueue(some(len(errors), queue)...)
-	texts := map[string]string{}
-	for i, id := range ids {
-		texts[id] = errors[i]
-	}
-	for left := len(errors); left > 0; {
-		for _, l := range m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 100}) {
-			left--
-			req := &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: texts[l.GetId()], Permanent: true}}
-			m.must(m.workers.Fail(m.ctx(), req))
-		}
-	}
-	return ids
-}
-
-func (m *member) operations() pb.OperationServiceClient { return pb.NewOperationServiceClient(m.conn) }
-
 // ended waits until an operation has ended, and returns it.
 func (m *member) ended(id string) (op *pb.Operation) {
-	m.t.Helper()
-	m.until("the operation ends", func() bool {
-		out, err := m.operations().GetOperation(m.ctx(), &pb.GetOperationRequest{Id: id})
-		m.check(err)
+	m.T.Helper()
+	m.Until("the operation ends", func() bool {
+		out, err := m.Operations().GetOperation(m.Ctx(), &pb.GetOperationRequest{Id: id})
+		m.Check(err)
 		op = out.GetOperation()
 		return op.GetEndedAt() != nil
 	})
@@ -45,11 +26,11 @@ func (m *member) ended(id string) (op *pb.Operation) {
 
 func TestOperationLifecycle(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("q", "r")
-		ids := m.deadLetter("q", s, "dial tcp 10.0.0.1:80: i/o timeout", "no user \"ada\"", "dial tcp 10.0.0.2:443: i/o timeout")
-		m.deadLetter("r", s, "dial tcp 10.0.0.3:80: i/o timeout")
+		s := m.Session("q", "r")
+		ids := m.DeadLetter("q", s, "dial tcp 10.0.0.1:80: i/o timeout", "no user \"ada\"", "dial tcp 10.0.0.2:443: i/o timeout")
+		m.DeadLetter("r", s, "dial tcp 10.0.0.3:80: i/o timeout")
 		sel := &pb.Selection{Queue: "q", Where: `error.contains("timeout")`}
-		count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
+		count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
 		if err != nil || count.GetMatched() != 2 || count.GetVisited() != 3 || !count.GetComplete() || len(count.GetExamples()) != 2 ||
 			count.GetExamples()[0].GetId() != ids[0] {
 			t.Errorf("got %v, error %v", count, err)
@@ -58,30 +39,30 @@ func TestOperationLifecycle(t *testing.T) {
 			Action: pb.Operation_retry, Selection: sel, Name: "ada", Expected: 2, Rate: 1000, RequestId: "one",
 			Canary: &pb.Canary{WaitSeconds: 60},
 		}
-		out, err := m.operations().StartOperation(m.ctx(), req)
-		m.check(err)
-		again, err := m.operations().StartOperation(m.ctx(), req)
+		out, err := m.Operations().StartOperation(m.Ctx(), req)
+		m.Check(err)
+		again, err := m.Operations().StartOperation(m.Ctx(), req)
 		if err != nil || again.GetOperation().GetId() != out.GetOperation().GetId() {
 			t.Errorf("the repeated call: %v, %v", again, err)
 		}
 		id := out.GetOperation().GetId()
 		for range 2 { // the canary stages of one task, and of 1% rounded up
 			var leased []*pb.LeasedTask
-			m.until("the canary's task is there", func() bool {
-				leased = m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 10})
+			m.Until("the canary's task is there", func() bool {
+				leased = m.Lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 10})
 				return len(leased) == 1
 			})
-			m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: leased[0].GetId(), Token: leased[0].GetToken()}))
+			m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: leased[0].GetId(), Token: leased[0].GetToken()}))
 		}
 		op := m.ended(id)
 		if op.GetState() != pb.Operation_done || op.GetChanged() != 2 || op.GetVisited() != 3 || op.GetStage() != 3 ||
 			op.GetCanary().GetMaxFailedPercent() != 10 || op.GetSelection().GetWhere() != sel.GetWhere() || op.GetName() != "ada" {
 			t.Errorf("got %v", op)
 		}
-		if got := m.get(ids[1]); got.GetState() != pb.Task_dead_letter || len(got.GetFingerprint()) != 16 {
+		if got := m.Get(ids[1]); got.GetState() != pb.Task_dead_letter || len(got.GetFingerprint()) != 16 {
 			t.Errorf("got %v", got)
 		}
-		_, err = m.operations().AbortOperation(m.ctx(), &pb.AbortOperationRequest{Id: id})
+		_, err = m.Operations().AbortOperation(m.Ctx(), &pb.AbortOperationRequest{Id: id})
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "it is done") {
 			t.Errorf("got %v", err)
 		}
@@ -91,26 +72,26 @@ func TestOperationLifecycle(t *testing.T) {
 // TestOperationsOverHTTP covers the HTTP routes and paging.
 func TestOperationsOverHTTP(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.operations()
-		m.enqueue(some(300, "q")...) // minutes of work at the rate of 1 a second
+		m.Operations()
+		m.Enqueue(rpctest.Some(300, "q")...) // minutes of work at the rate of 1 a second
 		var ids []string
 		for i := range 3 {
-			out := m.json("POST", "/v1/operations", fmt.Sprintf(`{"action": "delete", "selection": {"queue": "q", "where": "payload_bytes == %d"}, "rate": 1}`, i))
+			out := m.JSON("POST", "/v1/operations", fmt.Sprintf(`{"action": "delete", "selection": {"queue": "q", "where": "payload_bytes == %d"}, "rate": 1}`, i))
 			ids = append(ids, out["operation"].(map[string]any)["id"].(string))
 			if i < 2 {
 				m.ended(ids[i])
 			}
 		}
-		if got := m.json("POST", "/v1/operations:count", `{"action": "cancel", "selection": {"states": ["pending"]}}`); got["matched"] != "300" || got["complete"] != true {
+		if got := m.JSON("POST", "/v1/operations:count", `{"action": "cancel", "selection": {"states": ["pending"]}}`); got["matched"] != "300" || got["complete"] != true {
 			t.Errorf("got %v", got)
 		}
-		slow := m.json("POST", "/v1/operations", `{"action": "cancel", "rate": 1}`)["operation"].(map[string]any)["id"].(string)
-		if got := m.json("POST", "/v1/operations/"+slow+":abort", `{}`)["operation"].(map[string]any); got["state"] != "aborted" {
+		slow := m.JSON("POST", "/v1/operations", `{"action": "cancel", "rate": 1}`)["operation"].(map[string]any)["id"].(string)
+		if got := m.JSON("POST", "/v1/operations/"+slow+":abort", `{}`)["operation"].(map[string]any); got["state"] != "aborted" {
 			t.Errorf("got %v", got)
 		}
 		var seen []string
 		for cursor := ""; ; {
-			got := m.json("GET", "/v1/operations?limit=3&cursor="+cursor, "")
+			got := m.JSON("GET", "/v1/operations?limit=3&cursor="+cursor, "")
 			for _, op := range got["operations"].([]any) {
 				seen = append(seen, op.(map[string]any)["id"].(string))
 			}
@@ -122,7 +103,7 @@ func TestOperationsOverHTTP(t *testing.T) {
 			t.Errorf("%v, want %v", seen, want)
 		}
 		m.ended(ids[2])
-		if got := m.json("GET", "/v1/operations?unfinished=true", ""); len(got["operations"].([]any)) != 0 {
+		if got := m.JSON("GET", "/v1/operations?unfinished=true", ""); len(got["operations"].([]any)) != 0 {
 			t.Errorf("got %v", got)
 		}
 	})
@@ -130,12 +111,12 @@ func TestOperationsOverHTTP(t *testing.T) {
 
 func TestDeadLetterGroups(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("q", "r")
-		ids := m.deadLetter("q", s, "user 1 is unknown", "boom", "user 22 is unknown", "user 333 is unknown")
-		m.deadLetter("r", s, "boom")
+		s := m.Session("q", "r")
+		ids := m.DeadLetter("q", s, "user 1 is unknown", "boom", "user 22 is unknown", "user 333 is unknown")
+		m.DeadLetter("r", s, "boom")
 		list := func(req *pb.ListDeadLetterGroupsRequest) []*pb.DeadLetterGroup {
 			t.Helper()
-			out, err := m.operations().ListDeadLetterGroups(m.ctx(), req)
+			out, err := m.Operations().ListDeadLetterGroups(m.Ctx(), req)
 			if err != nil || !out.GetComplete() {
 				t.Fatalf("got %v, error %v", out, err)
 			}
@@ -153,7 +134,7 @@ func TestDeadLetterGroups(t *testing.T) {
 			t.Errorf("got %v", some)
 		}
 		where := fmt.Sprintf("fingerprint == %q", all[0].GetFingerprint())
-		if got := m.all(&pb.ListTasksRequest{Where: where, Limit: 2}); fmt.Sprint(got) != fmt.Sprint([]string{ids[0], ids[2], ids[3]}) {
+		if got := m.ListAll(&pb.ListTasksRequest{Where: where, Limit: 2}); fmt.Sprint(got) != fmt.Sprint([]string{ids[0], ids[2], ids[3]}) {
 			t.Errorf("of the group: %v", got)
 		}
 	})
@@ -162,22 +143,22 @@ func TestDeadLetterGroups(t *testing.T) {
 // TestListWhere pages through live and finished tasks.
 func TestListWhere(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		ids := m.enqueue(some(30, "q")...)
+		ids := m.Enqueue(rpctest.Some(30, "q")...)
 		want := ids[10:] // payload 10 and so on
 		req := &pb.ListTasksRequest{Queue: "q", Where: `payload_bytes == 10`, Limit: 7}
 		for _, omit := range []bool{true, false} {
 			req.OmitPayload = omit
-			if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
+			if got := m.ListAll(req); fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("%v, want %v", got, want)
 			}
 		}
-		out, err := m.tasks.ListTasks(m.ctx(), req)
+		out, err := m.Tasks.ListTasks(m.Ctx(), req)
 		if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 10" {
 			t.Errorf("got %v, error %v", out.GetTasks(), err)
 		}
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}))
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids}))
 		req.States = []pb.Task_State{pb.Task_cancelled}
-		if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
+		if got := m.ListAll(req); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("finished: %v, want %v", got, want)
 		}
 	})
@@ -210,20 +191,20 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 			"name has":                     {Action: pb.Operation_retry, Name: strings.Repeat("x", 200)},
 			"request_id has":               {Action: pb.Operation_retry, RequestId: strings.Repeat("x", 65)},
 		} {
-			_, err := m.operations().StartOperation(m.ctx(), req)
+			_, err := m.Operations().StartOperation(m.Ctx(), req)
 			check(err, codes.InvalidArgument, want)
 		}
-		_, err := m.operations().GetOperation(m.ctx(), &pb.GetOperationRequest{Id: "x"})
+		_, err := m.Operations().GetOperation(m.Ctx(), &pb.GetOperationRequest{Id: "x"})
 		check(err, codes.InvalidArgument, "not an operation ID")
-		_, err = m.operations().GetOperation(m.ctx(), &pb.GetOperationRequest{Id: "0000000000999"})
+		_, err = m.Operations().GetOperation(m.Ctx(), &pb.GetOperationRequest{Id: "0000000000999"})
 		check(err, codes.NotFound, "no operation 0000000000999")
-		_, err = m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: &pb.Selection{Queue: "typo"}})
+		_, err = m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: &pb.Selection{Queue: "typo"}})
 		check(err, codes.NotFound, `no queue "typo"`)
-		_, err = m.operations().AbortOperation(m.ctx(), &pb.AbortOperationRequest{Id: "0000000000999"})
+		_, err = m.Operations().AbortOperation(m.Ctx(), &pb.AbortOperationRequest{Id: "0000000000999"})
 		check(err, codes.NotFound, "no operation 0000000000999")
-		_, err = m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Where: "priority"})
+		_, err = m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{Where: "priority"})
 		check(err, codes.InvalidArgument, "where: the filter has type int")
-		_, err = m.operations().ListDeadLetterGroups(m.ctx(), &pb.ListDeadLetterGroupsRequest{Where: "("})
+		_, err = m.Operations().ListDeadLetterGroups(m.Ctx(), &pb.ListDeadLetterGroupsRequest{Where: "("})
 		check(err, codes.InvalidArgument, "where: invalid filter")
 	})
 }
@@ -231,16 +212,16 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 // TestExplainOperation checks that a task's explanation names the operation that will change it.
 func TestExplainOperation(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		ids := m.deadLetter("q", m.session("q"), "one", "two", "three")
+		ids := m.DeadLetter("q", m.Session("q"), "one", "two", "three")
 		sel := &pb.Selection{States: []pb.Task_State{pb.Task_dead_letter}, Where: `error != "two"`}
-		out, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
+		out, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
 			Action: pb.Operation_retry, Selection: sel, Canary: &pb.Canary{WaitSeconds: 3600}, Expected: 3,
 		})
-		m.check(err)
-		m.until("the canary waits", func() bool { return m.get(ids[0]).GetState() == pb.Task_pending })
+		m.Check(err)
+		m.Until("the canary waits", func() bool { return m.Get(ids[0]).GetState() == pb.Task_pending })
 		for i, want := range []string{"", "", "is selected by operation " + out.GetOperation().GetId() + " (retry, waiting_canary), which will retry it"} {
-			x, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: ids[i]})
-			m.check(err)
+			x, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: ids[i]})
+			m.Check(err)
 			got := ""
 			for _, r := range x.GetReasons() {
 				if r.GetCode() == "operation" {

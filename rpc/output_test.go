@@ -11,11 +11,10 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
-
-func (m *member) output() pb.OutputServiceClient { return pb.NewOutputServiceClient(m.conn) }
 
 // wrote returns an output chunk for a lease.
 func wrote(t *pb.LeasedTask, sequence uint32, text string) *pb.OutputChunk {
@@ -24,25 +23,14 @@ func wrote(t *pb.LeasedTask, sequence uint32, text string) *pb.OutputChunk {
 	}
 }
 
-// write sends chunks to the member, and returns the reason for each refusal.
-func (m *member) write(chunks ...*pb.OutputChunk) (reasons []string) {
-	m.t.Helper()
-	out, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: chunks})
-	m.check(err)
-	for _, r := range out.GetRefused() {
-		reasons = append(reasons, r.GetStatus().GetReason())
-	}
-	return reasons
-}
-
 // read returns all output of a task as text, and the last response. That response lists the members that were missing from any page.
 func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
-	m.t.Helper()
+	m.T.Helper()
 	var missing []string
 	req = proto.CloneOf(req)
 	for {
-		out, err := m.output().GetOutput(m.ctx(), req)
-		m.check(err)
+		out, err := m.Output().GetOutput(m.Ctx(), req)
+		m.Check(err)
 		for _, c := range out.GetChunks() {
 			text += string(c.GetData())
 		}
@@ -57,9 +45,9 @@ func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutput
 
 // readAll is read with a check that every member responded.
 func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
-	m.t.Helper()
+	m.T.Helper()
 	if text, last = m.read(req); len(last.GetMissingMembers()) > 0 {
-		m.t.Fatalf("%v did not respond", last.GetMissingMembers())
+		m.T.Fatalf("%v did not respond", last.GetMissingMembers())
 	}
 	return text, last
 }
@@ -67,28 +55,28 @@ func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOut
 // TestOutputIsMergedFromAllMembers checks that output that two attempts wrote to several members can be read from any member, in order and
 // without duplicates, and that it is deleted with its task.
 func TestOutputIsMergedFromAllMembers(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 3)
 		lead, second, third := group[0], group[1], group[2]
-		id := lead.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{0.001}}})[0]
-		w := second.work(hello("q"), 1)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		first := w.tasks[0]
+		id := lead.Enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{0.001}}})[0]
+		w := second.Work(rpctest.Hello("q"), 1)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		first := w.Tasks[0]
 		// A follower may learn of the lease after the worker.
-		if refused := third.write(wrote(first, 1, "1a ")); refused != nil {
+		if refused := third.WriteOutput(wrote(first, 1, "1a ")); refused != nil {
 			t.Fatalf("refused: %v", refused)
 		}
-		second.write(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
-		w.until(func() bool { return len(w.tasks) == 2 })
-		again := w.tasks[1]
+		second.WriteOutput(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
+		w.Until(func() bool { return len(w.Tasks) == 2 })
+		again := w.Tasks[1]
 		// The last output of an attempt can arrive after the next attempt has begun.
-		if refused := lead.write(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
+		if refused := lead.WriteOutput(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
 			t.Fatalf("refused: %v", refused)
 		}
 		for _, m := range group {
 			if text, out := m.readAll(&pb.GetOutputRequest{Id: id, LimitBytes: 4}); text != "1a 1b 1c 2a " || out.GetState() != pb.Task_running {
-				t.Errorf("%s reads %q, %v", m.node.Status().NodeID, text, out)
+				t.Errorf("%s reads %q, %v", m.Node.Status().NodeID, text, out)
 			}
 		}
 		if text, _ := lead.readAll(&pb.GetOutputRequest{Id: id, Attempt: 2}); text != "2a " {
@@ -98,23 +86,23 @@ func TestOutputIsMergedFromAllMembers(t *testing.T) {
 			t.Errorf("the last page is %q, more: %t", text, out.GetMore())
 		}
 
-		third.stop()
+		third.Stop()
 		if text, out := lead.read(&pb.GetOutputRequest{Id: id}); text != "1a 1b 1c 2a " || !slices.Equal(out.GetMissingMembers(), []string{"n3"}) {
 			t.Errorf("without n3: got %q, %v", text, out)
 		}
 
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: again.GetToken(), Result: &pb.Outcome_Completed{}}}})
-		w.until(func() bool { return len(w.acked) == 2 })
-		lead.must(lead.tasks.DeleteTasks(lead.ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}))
-		if _, err := lead.output().GetOutput(lead.ctx(), &pb.GetOutputRequest{Id: id}); status.Code(err) != codes.NotFound {
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: again.GetToken(), Result: &pb.Outcome_Completed{}}}})
+		w.Until(func() bool { return len(w.Acked) == 2 })
+		lead.Must(lead.Tasks.DeleteTasks(lead.Ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}))
+		if _, err := lead.Output().GetOutput(lead.Ctx(), &pb.GetOutputRequest{Id: id}); status.Code(err) != codes.NotFound {
 			t.Errorf("of a deleted task: %v, want NotFound", err)
 		}
 		number, err := task.ParseID(id)
-		lead.check(err)
+		lead.Check(err)
 		for _, m := range []*member{lead, second} {
-			m.until("the output is erased", func() bool {
-				lead.check(m.node.SweepOutput(m.ctx()))
-				records, _, err := m.node.ReadOutput(raftfsm.OutputQuery{Task: uint64(number), Bytes: 1000})
+			m.Until("the output is erased", func() bool {
+				lead.Check(m.Node.SweepOutput(m.Ctx()))
+				records, _, err := m.Node.ReadOutput(raftfsm.OutputQuery{Task: uint64(number), Bytes: 1000})
 				return len(records) == 0 && err == nil
 			})
 		}
@@ -124,10 +112,10 @@ func TestOutputIsMergedFromAllMembers(t *testing.T) {
 // TestInvalidOutputIsRejected checks that output for an unknown lease, or beyond the limits, is not stored.
 func TestInvalidOutputIsRejected(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(&pb.NewTask{Queue: "q"})
-		w := m.work(hello("q"), 1)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		leased := w.tasks[0]
+		m.Enqueue(&pb.NewTask{Queue: "q"})
+		w := m.Work(rpctest.Hello("q"), 1)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		leased := w.Tasks[0]
 		for name, change := range map[string]func(*pb.OutputChunk){
 			"a token that there never was": func(c *pb.OutputChunk) { c.Token += 1000 },
 			"another task":                 func(c *pb.OutputChunk) { c.TaskId = "0000000000009" },
@@ -136,27 +124,27 @@ func TestInvalidOutputIsRejected(t *testing.T) {
 		} {
 			c := wrote(leased, 1, "x")
 			change(c)
-			if refused := m.write(c); !slices.Equal(refused, []string{"stale_token"}) {
+			if refused := m.WriteOutput(c); !slices.Equal(refused, []string{"stale_token"}) {
 				t.Errorf("%s: refused for %v", name, refused)
 			}
 		}
 		big := wrote(leased, 1, string(make([]byte, 200<<10)))
-		if _, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
+		if _, err := m.Output().WriteOutput(m.Ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("a large chunk: %v, want InvalidArgument", err)
 		}
-		if _, err := m.output().GetOutput(m.ctx(), &pb.GetOutputRequest{Id: leased.GetId(), After: "here"}); status.Code(err) != codes.InvalidArgument {
+		if _, err := m.Output().GetOutput(m.Ctx(), &pb.GetOutputRequest{Id: leased.GetId(), After: "here"}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an odd position: %v, want InvalidArgument", err)
 		}
 		// Output beyond the rate limit is replaced by a count of dropped bytes.
 		const size, chunks = 100 << 10, 60
 		for i := range uint32(chunks) {
-			m.write(wrote(leased, i+1, string(make([]byte, size))))
+			m.WriteOutput(wrote(leased, i+1, string(make([]byte, size))))
 		}
 		kept, dropped := 0, 0
 		req := &pb.GetOutputRequest{Id: leased.GetId()}
 		for more := true; more; {
-			out, err := m.output().GetOutput(m.ctx(), req)
-			m.check(err)
+			out, err := m.Output().GetOutput(m.Ctx(), req)
+			m.Check(err)
 			for _, c := range out.GetChunks() {
 				kept, dropped = kept+len(c.GetData()), dropped+int(c.GetDroppedBytes())
 			}
@@ -170,12 +158,12 @@ func TestInvalidOutputIsRejected(t *testing.T) {
 
 // TestOutputCanBeDisabled checks that a member that stores no output rejects writes, and still serves reads.
 func TestOutputCanBeDisabled(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = -1 })
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		w := m.work(hello("q"), 1)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		_, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{wrote(w.tasks[0], 1, "x")}})
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, func(c *rpctest.Config) { c.Node.Output.Bytes = -1 })
+		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+		w := m.Work(rpctest.Hello("q"), 1)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		_, err := m.Output().WriteOutput(m.Ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{wrote(w.Tasks[0], 1, "x")}})
 		if fault.Reason(status.Convert(err)) != "no_output" {
 			t.Errorf("write: %v", err)
 		}

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/externalscaler"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -23,11 +23,11 @@ type outage struct {
 }
 
 func newOutage(m *member, mode pb.QueueSettings_BreakerMode) outage {
-	m.set("q", &pb.QueueSettings{Breaker: &mode})
-	info := hello("q").GetWorker()
+	m.SetQueue("q", &pb.QueueSettings{Breaker: &mode})
+	info := rpctest.Hello("q").GetWorker()
 	info.Kinds = []string{"mail"}
-	opened, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{Worker: info})
-	m.check(err)
+	opened, err := m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{Worker: info})
+	m.Check(err)
 	return outage{m, opened.GetSessionId()}
 }
 
@@ -35,25 +35,25 @@ func newOutage(m *member, mode pb.QueueSettings_BreakerMode) outage {
 func simulateModes(t *testing.T, test func(*testing.T, pb.QueueSettings_BreakerMode)) {
 	for _, mode := range []pb.QueueSettings_BreakerMode{pb.QueueSettings_kind, pb.QueueSettings_key} {
 		t.Run(mode.String(), func(t *testing.T) {
-			simulate(t, func(t *testing.T) { test(t, mode) })
+			rpctest.Simulate(t, func(t *testing.T) { test(t, mode) })
 		})
 	}
 }
 
 func simulateOutage(t *testing.T, test func(*testing.T, outage)) {
 	simulateModes(t, func(t *testing.T, mode pb.QueueSettings_BreakerMode) {
-		test(t, newOutage(start(t, withTTL(time.Hour)), mode))
+		test(t, newOutage(start(t, rpctest.WithTTL(time.Hour)), mode))
 	})
 }
 
 func mailTo(key string) *pb.NewTask { return &pb.NewTask{Queue: "q", Kind: "mail", FairKey: key} }
 
 func (o outage) add(count int, template *pb.NewTask) []string {
-	return o.enqueue(slices.Repeat([]*pb.NewTask{template}, count)...)
+	return o.Enqueue(slices.Repeat([]*pb.NewTask{template}, count)...)
 }
 
 func (o outage) next() *pb.LeasedTask {
-	return o.lease(&pb.LeaseRequest{SessionId: o.worker, WaitSeconds: 60})[0]
+	return o.Lease(&pb.LeaseRequest{SessionId: o.worker, WaitSeconds: 60})[0]
 }
 
 // open opens the breaker of a key's tasks with five dead letters.
@@ -61,7 +61,7 @@ func (o outage) open(key string) {
 	template := mailTo(key)
 	template.MaxAttempts = 1
 	for range o.add(5, template) {
-		o.failWith(o.next(), outageError)
+		o.FailWith(o.next(), outageError)
 	}
 }
 
@@ -71,7 +71,7 @@ func (o outage) probeFor(period time.Duration, check func()) {
 	for end := time.Now().Add(period); time.Now().Before(end); {
 		probe := o.next()
 		check()
-		o.failWith(probe, outageError)
+		o.FailWith(probe, outageError)
 		check()
 		time.Sleep(31 * time.Second) // fixed wait: in fake time
 		check()
@@ -83,10 +83,10 @@ func TestBreakerShowsTheCauseAtTheEndOfATraceback(t *testing.T) {
 		const cause = "ConnectionRefusedError: mail is down"
 		o.open("acme")
 		o.add(1, mailTo("acme"))
-		o.failWith(o.next(), "Traceback:\n"+strings.Repeat("  File \"mail.py\", line 1\n", 20)+cause)
+		o.FailWith(o.next(), "Traceback:\n"+strings.Repeat("  File \"mail.py\", line 1\n", 20)+cause)
 
-		got, err := o.queues.GetQueue(o.ctx(), &pb.GetQueueRequest{Name: "q"})
-		o.check(err)
+		got, err := o.Queues.GetQueue(o.Ctx(), &pb.GetQueueRequest{Name: "q"})
+		o.Check(err)
 		queue := got.GetQueue()
 		lastError := queue.GetOpenBreakers().GetFirst()[0].GetLastError()
 		if reason := queue.GetHealth().GetReason(); lastError != cause || !strings.Contains(reason, cause) {
@@ -100,10 +100,10 @@ func TestExplainAnOpenBreaker(t *testing.T) {
 		o.open("acme")
 		delayed := mailTo("acme")
 		delayed.DelaySeconds = 3600
-		ids := o.enqueue(mailTo("acme"), mailTo("acme"), delayed, &pb.NewTask{Queue: "q"})
+		ids := o.Enqueue(mailTo("acme"), mailTo("acme"), delayed, &pb.NewTask{Queue: "q"})
 		for i, want := range []string{"breaker_open", "breaker_open", "delayed breaker_open", "no_worker_for_kind"} {
-			why, err := o.tasks.ExplainTask(o.ctx(), &pb.ExplainTaskRequest{Id: ids[i]})
-			o.check(err)
+			why, err := o.Tasks.ExplainTask(o.Ctx(), &pb.ExplainTaskRequest{Id: ids[i]})
+			o.Check(err)
 			var codes []string
 			for _, reason := range why.GetReasons() {
 				codes = append(codes, reason.GetCode())
@@ -116,8 +116,8 @@ func TestExplainAnOpenBreaker(t *testing.T) {
 }
 
 func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withTTL(time.Hour), func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 1 })
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithTTL(time.Hour), rpctest.WithAPI(func(c *Config) { c.MetricQueues = 1 }))
 		o := newOutage(m, pb.QueueSettings_key)
 		var want []string
 		for _, key := range strings.Fields("a b c d e f g h i j k") {
@@ -125,21 +125,21 @@ func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
 			want = append(want, key+":0")
 		}
 		o.add(1, mailTo("healthy"))
-		o.completeWith(o.next(), nil)
-		o.enqueue(some(200, "larger")...)
+		o.CompleteWith(o.next(), nil)
+		o.Enqueue(rpctest.Some(200, "larger")...)
 		time.Sleep(16 * time.Minute)
 
 		o.add(1, mailTo("healthy"))
 		if got := o.keys("breaker"); !slices.Equal(got, want) {
 			t.Errorf("got the keys %v, want %v", got, want)
 		}
-		got, err := o.queues.GetQueue(o.ctx(), &pb.GetQueueRequest{Name: "q"})
-		o.check(err)
+		got, err := o.Queues.GetQueue(o.Ctx(), &pb.GetQueueRequest{Name: "q"})
+		o.Check(err)
 		open := got.GetQueue().GetOpenBreakers()
 		if open.GetCount() != 11 || len(open.GetFirst()) != 10 || got.GetQueue().GetHealth().BreakerWarning != nil {
 			t.Errorf("got %v, want 10 of 11 breakers and no warning", got)
 		}
-		values := series(t, o.registry)
+		values := rpctest.Series(t, o.Registry)
 		count, age := values["rowlock_queue_open_breakers _other"], values["rowlock_queue_breaker_open_seconds _other"]
 		if count != 11 || age != 0 {
 			t.Errorf("the metrics have %v breakers and %v seconds, want 11 and 0", count, age)
@@ -149,36 +149,36 @@ func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
 
 func TestViewerCannotReadTheErrorOfABreaker(t *testing.T) {
 	simulateModes(t, func(t *testing.T, mode pb.QueueSettings_BreakerMode) {
-		group, root := startGuarded(t, 1, withTTL(time.Hour))
+		group, root := startGuarded(t, 1, rpctest.WithTTL(time.Hour))
 		m := group[0]
-		anonymous := m.life
-		m.life = withToken(anonymous, root)
+		anonymous := m.Life
+		m.Life = rpctest.WithToken(anonymous, root)
 		request := &pb.CreateTokenRequest{Name: "v", Grants: []*pb.Grant{{Role: "viewer"}}}
-		viewer, err := pb.NewAccessServiceClient(m.conn).CreateToken(m.ctx(), request)
-		m.check(err)
+		viewer, err := pb.NewAccessServiceClient(m.Conn).CreateToken(m.Ctx(), request)
+		m.Check(err)
 
 		o := newOutage(m, mode)
 		o.open("acme")
 		time.Sleep(16 * time.Minute)
 		o.putManual("s", mailTo("acme"))
-		o.trigger("s")
-		id := o.enqueue(mailTo("acme"))[0]
+		o.Trigger("s")
+		id := o.Enqueue(mailTo("acme"))[0]
 
 		for token, reads := range map[string]bool{root: true, viewer.GetSecret(): false} {
 			check := func(response proto.Message, err error) {
 				t.Helper()
-				m.check(err)
+				m.Check(err)
 				text := fmt.Sprint(response)
 				if !strings.Contains(text, "breaker") || strings.Contains(text, "hunter2") != reads {
 					t.Errorf("%s: got %s, want a breaker (with its error: %t)", mode, text, reads)
 				}
 			}
-			ctx := withToken(anonymous, token)
-			check(m.queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"}))
-			check(m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}))
-			check(m.queues.ListKeys(ctx, &pb.ListKeysRequest{Name: "q"}))
-			check(m.tasks.ExplainTask(ctx, &pb.ExplainTaskRequest{Id: id}))
-			check(m.schedules().GetSchedule(ctx, &pb.GetScheduleRequest{Name: "s"}))
+			ctx := rpctest.WithToken(anonymous, token)
+			check(m.Queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"}))
+			check(m.Queues.ListQueues(ctx, &pb.ListQueuesRequest{}))
+			check(m.Queues.ListKeys(ctx, &pb.ListKeysRequest{Name: "q"}))
+			check(m.Tasks.ExplainTask(ctx, &pb.ExplainTaskRequest{Id: id}))
+			check(m.Schedules().GetSchedule(ctx, &pb.GetScheduleRequest{Name: "s"}))
 		}
 	})
 }
@@ -195,9 +195,9 @@ func TestBreakerHidesNoVerdict(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			simulateOutage(t, func(_ *testing.T, o outage) {
 				o.open("acme")
-				o.enqueue(tasks...)
+				o.Enqueue(tasks...)
 				o.probeFor(time.Minute, func() {})
-				o.probeFor(90*time.Second, func() { o.hasVerdict("q", want) })
+				o.probeFor(90*time.Second, func() { o.HasVerdict("q", want) })
 			})
 		})
 	}
@@ -207,12 +207,12 @@ func TestBreakerWhoseProbesCannotStart(t *testing.T) {
 	simulateOutage(t, func(_ *testing.T, o outage) {
 		o.open("acme")
 		o.add(30, mailTo("acme"))
-		o.probeFor(3*time.Minute, func() { o.hasVerdict("q", "limited breaker_open") })
+		o.probeFor(3*time.Minute, func() { o.HasVerdict("q", "limited breaker_open") })
 		time.Sleep(time.Minute)
-		o.hasVerdict("q", "stuck workers_busy")
-		o.failWith(o.next(), outageError)
-		o.must(o.workers.CloseSession(o.ctx(), &pb.CloseSessionRequest{SessionId: o.worker}))
-		o.hasVerdict("q", "no_worker no_worker")
+		o.HasVerdict("q", "stuck workers_busy")
+		o.FailWith(o.next(), outageError)
+		o.Must(o.Workers.CloseSession(o.Ctx(), &pb.CloseSessionRequest{SessionId: o.worker}))
+		o.HasVerdict("q", "no_worker no_worker")
 	})
 }
 
@@ -220,49 +220,49 @@ func TestRunBehindABreakerIsFailing(t *testing.T) {
 	simulateOutage(t, func(_ *testing.T, o outage) {
 		o.open("acme")
 		o.putManual("s", mailTo("acme"))
-		o.trigger("s")
+		o.Trigger("s")
 		time.Sleep(70 * time.Second)
-		o.hasHealth("s", "failing", "circuit breaker")
-		o.probeFor(time.Minute, func() { o.hasHealth("s", "failing", outageError) })
-		o.completeWith(o.next(), nil)
-		o.hasHealth("s", "ok", "succeeded")
+		o.HasHealth("s", "failing", "circuit breaker")
+		o.probeFor(time.Minute, func() { o.HasHealth("s", "failing", outageError) })
+		o.CompleteWith(o.next(), nil)
+		o.HasHealth("s", "ok", "succeeded")
 	})
 }
 
 func TestAlertsDuringAnOutageWithABreaker(t *testing.T) {
-	all, private := newHook(t), newHook(t)
-	simulate(t, func(t *testing.T) {
-		o := newOutage(start(t, withTTL(time.Hour)), pb.QueueSettings_kind)
-		alerts := pb.NewAlertServiceClient(o.conn)
+	all, private := rpctest.NewHook(t), rpctest.NewHook(t)
+	rpctest.Simulate(t, func(t *testing.T) {
+		o := newOutage(start(t, rpctest.WithTTL(time.Hour)), pb.QueueSettings_kind)
+		alerts := pb.NewAlertServiceClient(o.Conn)
 		for _, request := range []*pb.PutAlertRequest{
 			{Name: "all", Url: all.URL, QueueWarnings: true, FailureRate: new(0.5), AgeSeconds: new(60.0)},
 			{Name: "private", Url: private.URL, QueueWarnings: true, OmitOutput: true},
 		} {
-			o.must(alerts.PutAlert(o.ctx(), request))
+			o.Must(alerts.PutAlert(o.Ctx(), request))
 		}
 		o.open("acme")
 		o.add(30, mailTo("acme"))
 		for range 4 { // too few attempts for a failure rate
-			if got := private.got(); len(got) > 0 {
+			if got := private.Got(); len(got) > 0 {
 				t.Errorf("got %v, want no warning before 15 minutes", got)
 			}
 			probe := o.next()
 			time.Sleep(290 * time.Second)
-			o.failWith(probe, outageError)
+			o.FailWith(probe, outageError)
 		}
 
-		stored, err := alerts.ListAlerts(o.ctx(), &pb.ListAlertsRequest{})
-		o.check(err)
+		stored, err := alerts.ListAlerts(o.Ctx(), &pb.ListAlertsRequest{})
+		o.Check(err)
 		for _, condition := range []string{"breaker_open_seconds", "failing_seconds", "failure_rate", "age_seconds"} {
 			if !strings.Contains(fmt.Sprint(stored), `"`+condition+`"`) {
 				t.Errorf("got %v, want it to fire for %s", stored, condition)
 			}
 		}
-		if text := fmt.Sprint(stored, private.got()); strings.Contains(text, "hunter2") {
+		if text := fmt.Sprint(stored, private.Got()); strings.Contains(text, "hunter2") {
 			t.Errorf("the error was stored, or sent despite omit_output: %s", text)
 		}
 		const want = "`rowlock queue lift q --kind mail` to close it now. Last error: " + outageError
-		if got := all.texts(); !strings.Contains(got, want) {
+		if got := all.Texts(); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	})
@@ -270,11 +270,11 @@ func TestAlertsDuringAnOutageWithABreaker(t *testing.T) {
 
 func TestScalerSeesOneTaskForAnOpenBreaker(t *testing.T) {
 	simulateOutage(t, func(t *testing.T, o outage) {
-		scaler := externalscaler.NewExternalScalerClient(o.conn)
+		scaler := externalscaler.NewExternalScalerClient(o.Conn)
 		trigger := &externalscaler.ScaledObjectRef{ScalerMetadata: map[string]string{"queues": "q"}}
 		expect := func(step string, want float64) {
-			out, err := scaler.GetMetrics(o.ctx(), &externalscaler.GetMetricsRequest{ScaledObjectRef: trigger})
-			o.check(err)
+			out, err := scaler.GetMetrics(o.Ctx(), &externalscaler.GetMetricsRequest{ScaledObjectRef: trigger})
+			o.Check(err)
 			if got := out.GetMetricValues()[0].GetMetricValueFloat(); got != want {
 				t.Errorf("%s: got a demand of %v, want %v", step, got, want)
 			}
@@ -285,9 +285,9 @@ func TestScalerSeesOneTaskForAnOpenBreaker(t *testing.T) {
 		expect("a pause", 1)
 		time.Sleep(time.Second)
 		expect("a probe is due", 1)
-		o.enqueue(some(3, "q")...)
+		o.Enqueue(rpctest.Some(3, "q")...)
 		expect("other tasks", 4)
-		o.completeWith(o.next(), nil)
+		o.CompleteWith(o.next(), nil)
 		expect("closed", 52)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -19,18 +20,18 @@ func keyTarget(key string) *pb.HoldTarget {
 }
 
 func (m *member) firstReason(id string) *pb.Reason {
-	m.t.Helper()
-	out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+	m.Check(err)
 	return out.GetReasons()[0]
 }
 
 // keys pages through the keys of queue q, and describes each as name:pending.
 func (m *member) keys(only string) (list []string) {
-	m.t.Helper()
+	m.T.Helper()
 	for req := (&pb.ListKeysRequest{Name: "q", Only: only, Limit: 2}); ; {
-		page, err := m.queues.ListKeys(m.ctx(), req)
-		m.check(err)
+		page, err := m.Queues.ListKeys(m.Ctx(), req)
+		m.Check(err)
 		for _, k := range page.GetKeys() {
 			list = append(list, fmt.Sprintf("%s:%d", k.GetKey(), k.GetPending()))
 		}
@@ -45,31 +46,31 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 		`{"fair_key":"acme"}`: `the fair key "acme"`, `{"kind":"mail"}`: `the kind "mail"`, `{"whole_queue":true}`: "all tasks of queue q",
 	} {
 		waits := func(t *testing.T, m *member) {
-			w, began := m.work(hello("q"), 10), time.Now()
-			m.json(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":3, "reason":"outage"}`)
-			m.json(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":1, "reason":"shorter"}`)
-			id := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", Kind: "mail"})[0]
-			m.must(m.queues.ResumeQueue(m.ctx(), &pb.ResumeQueueRequest{Name: "q"}))
-			m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"key_max_running", "key_rate"}}))
+			w, began := m.Work(rpctest.Hello("q"), 10), time.Now()
+			m.JSON(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":3, "reason":"outage"}`)
+			m.JSON(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":1, "reason":"shorter"}`)
+			id := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", Kind: "mail"})[0]
+			m.Must(m.Queues.ResumeQueue(m.Ctx(), &pb.ResumeQueueRequest{Name: "q"}))
+			m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"key_max_running", "key_rate"}}))
 			r := m.firstReason(id)
 			if r.GetCode() != "held" || r.GetUntil() == nil || !strings.Contains(r.GetMessage(), text) || !strings.Contains(r.GetMessage(), "outage") {
 				t.Errorf("%s: got %v, want held, with the target, the end and the reason", target, r)
 			}
-			q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
-			m.check(err)
+			q, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"})
+			m.Check(err)
 			if q := q.GetQueue(); q.GetHeld() != 1 || q.GetOldestPendingAt() != nil || q.GetHealth().GetUnhealthy() {
 				t.Errorf("%s: got %v, want a healthy queue with one held task and no oldest task", target, q)
 			}
-			all := series(t, m.registry)
+			all := rpctest.Series(t, m.Registry)
 			got := []float64{all["task_queue_size q"], all["rowlock_queue_tasks q pending"], all["rowlock_queue_tasks q held"]}
 			if want := []float64{0, 0, 1}; !slices.Equal(got, want) {
 				t.Errorf("%s: size, pending and held in the metrics: got %v, want %v", target, got, want)
 			}
-			w.until(func() bool { return len(w.tasks) == 1 })
-			if waited := time.Since(began); waited < 3*time.Second || waited > 3500*time.Millisecond || w.tasks[0].GetAttempt() != 1 {
-				t.Errorf("%s: attempt %d started after %v, want the first after 3s", target, w.tasks[0].GetAttempt(), waited)
+			w.Until(func() bool { return len(w.Tasks) == 1 })
+			if waited := time.Since(began); waited < 3*time.Second || waited > 3500*time.Millisecond || w.Tasks[0].GetAttempt() != 1 {
+				t.Errorf("%s: attempt %d started after %v, want the first after 3s", target, w.Tasks[0].GetAttempt(), waited)
 			}
-			if n := m.late(); n != 0 {
+			if n := m.LateWakeups(); n != 0 {
 				t.Errorf("%g wake-ups came late, want 0", n)
 			}
 		}
@@ -80,27 +81,27 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		acme := &pb.NewTask{Queue: "q", FairKey: "acme"}
-		ids, w := m.enqueue(acme, acme, acme), m.work(hello("q"), 2)
-		w.until(func() bool { return len(w.tasks) == 2 })
-		other := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "other"})[0]
+		ids, w := m.Enqueue(acme, acme, acme), m.Work(rpctest.Hello("q"), 2)
+		w.Until(func() bool { return len(w.Tasks) == 2 })
+		other := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "other"})[0]
 		m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
-		for _, leased := range slices.Backward(slices.Clone(w.tasks)) {
-			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
+		for _, leased := range slices.Backward(slices.Clone(w.Tasks)) {
+			w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
 				TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}, HoldKey: &pb.KeyHold{},
 			}}})
 		}
-		w.until(func() bool { return len(w.tasks) == 3 && len(w.acked) == 2 })
-		if got := w.tasks[2].GetId(); got != other {
+		w.Until(func() bool { return len(w.Tasks) == 3 && len(w.Acked) == 2 })
+		if got := w.Tasks[2].GetId(); got != other {
 			t.Fatalf("task %s started during the hold, want the other key's task %s", got, other)
 		}
 		if r := m.firstReason(ids[2]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), "on worker w1") {
 			t.Errorf("got %v, want the hold of a handler on w1", r)
 		}
-		w.send(&pb.WorkRequest{Capacity: new(uint32(4))})
-		lifted, err := m.queues.LiftHold(m.ctx(), &pb.LiftHoldRequest{Name: "q", Target: keyTarget("acme")})
-		m.check(err)
-		w.until(func() bool { return len(w.tasks) == 6 })
-		for i, leased := range w.tasks[3:] {
+		w.Send(&pb.WorkRequest{Capacity: new(uint32(4))})
+		lifted, err := m.Queues.LiftHold(m.Ctx(), &pb.LiftHoldRequest{Name: "q", Target: keyTarget("acme")})
+		m.Check(err)
+		w.Until(func() bool { return len(w.Tasks) == 6 })
+		for i, leased := range w.Tasks[3:] {
 			if leased.GetId() != ids[i] || leased.GetAttempt() != 1 || !lifted.GetLifted() {
 				t.Errorf("after the lift (%v), start %d is attempt %d of task %s, want the first of %s", lifted, i, leased.GetAttempt(), leased.GetId(), ids[i])
 			}
@@ -110,12 +111,12 @@ func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 
 func TestHeldTaskDoesNotWaitForItsTurn(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
+		m.Must(m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
 		acme := &pb.NewTask{Queue: "q", FairKey: "acme"}
-		ids, w := m.enqueue(acme, acme, &pb.NewTask{Queue: "q", FairKey: "other"}), m.work(hello("q"), 1)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: ids[1]})
-		m.check(err)
+		ids, w := m.Enqueue(acme, acme, &pb.NewTask{Queue: "q", FairKey: "other"}), m.Work(rpctest.Hello("q"), 1)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: ids[1]})
+		m.Check(err)
 		if got := out.GetReasons(); len(got) != 1 || got[0].GetCode() != "held" {
 			t.Errorf("got %v, want only the hold", got)
 		}
@@ -124,13 +125,13 @@ func TestHeldTaskDoesNotWaitForItsTurn(t *testing.T) {
 
 func TestTaskBehindAHeldOrderedTaskIsNotStuck(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
-		ids := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", SingletonKey: "s", Ordered: true}, &pb.NewTask{Queue: "q", SingletonKey: "s", Ordered: true})
+		m.Must(m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
+		ids := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", SingletonKey: "s", Ordered: true}, &pb.NewTask{Queue: "q", SingletonKey: "s", Ordered: true})
 		if r := m.firstReason(ids[1]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), ids[0]) {
 			t.Errorf("got %v, want held, with the task ahead", r)
 		}
-		q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
-		m.check(err)
+		q, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"})
+		m.Check(err)
 		if health := q.GetQueue().GetHealth(); health.GetUnhealthy() {
 			t.Errorf("got %v, want a healthy queue although it has no worker", health)
 		}
@@ -139,16 +140,16 @@ func TestTaskBehindAHeldOrderedTaskIsNotStuck(t *testing.T) {
 
 func TestKeysHaveTheirOwnLimits(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Settings: &pb.QueueSettings{KeyMaxRunning: 1}}))
-		m.json(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "max_running":3}, {"fair_key":"idle", "max_running":2}]}`)
-		m.json(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "rate":{"tasks":100}}, {"fair_key":"gone", "rate":{}}]}`)
-		m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("")}))
+		m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Settings: &pb.QueueSettings{KeyMaxRunning: 1}}))
+		m.JSON(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "max_running":3}, {"fair_key":"idle", "max_running":2}]}`)
+		m.JSON(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "rate":{"tasks":100}}, {"fair_key":"gone", "rate":{}}]}`)
+		m.Must(m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("")}))
 		var last string
 		for _, key := range []string{"", "small", "small", "small", "large", "large", "large", "large"} {
-			last = m.enqueue(&pb.NewTask{Queue: "q", FairKey: key})[0]
+			last = m.Enqueue(&pb.NewTask{Queue: "q", FairKey: key})[0]
 		}
-		w := m.work(hello("q"), 10)
-		w.until(func() bool { return len(w.tasks) == 4 })
+		w := m.Work(rpctest.Hello("q"), 10)
+		w.Until(func() bool { return len(w.Tasks) == 4 })
 		for only, want := range map[string][]string{"": {"small:2", ":1", "large:1", "idle:0"}, "held": {":1"}, "limited": {"idle:0", "large:1"}} {
 			if got := m.keys(only); !slices.Equal(got, want) {
 				t.Errorf("keys with only=%q: got %v, want %v", only, got, want)
@@ -157,24 +158,24 @@ func TestKeysHaveTheirOwnLimits(t *testing.T) {
 		if r := m.firstReason(last); r.GetCode() != "key_limit" || !strings.Contains(r.GetMessage(), "3 tasks") {
 			t.Errorf("got %v, want the key's own limit", r)
 		}
-		one, err := m.queues.ListKeys(m.ctx(), &pb.ListKeysRequest{Name: "q", FairKey: new("large")})
-		m.check(err)
+		one, err := m.Queues.ListKeys(m.Ctx(), &pb.ListKeysRequest{Name: "q", FairKey: new("large")})
+		m.Check(err)
 		if k := one.GetKeys()[0]; k.GetRunning() != 3 || k.GetMaxRunning() != 3 || k.GetRate().GetTasks() != 100 {
 			t.Errorf("got %v, want 3 running tasks and both limits", k)
 		}
-		m.json(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "max_running":4}]}`)
-		w.until(func() bool { return len(w.tasks) == 5 })
+		m.JSON(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "max_running":4}]}`)
+		w.Until(func() bool { return len(w.Tasks) == 5 })
 	})
 }
 
 func TestQuotaIsChargedForHoldsAndKeyLimits(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		limit := func(key string, running uint32) error {
-			_, err := m.queues.SetKeyLimits(m.ctx(), &pb.SetKeyLimitsRequest{Name: "q", Keys: []*pb.KeyLimits{{FairKey: key, MaxRunning: &running}}})
+			_, err := m.Queues.SetKeyLimits(m.Ctx(), &pb.SetKeyLimitsRequest{Name: "q", Keys: []*pb.KeyLimits{{FairKey: key, MaxRunning: &running}}})
 			return err
 		}
 		hold := func(key string) error {
-			_, err := m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget(key)})
+			_, err := m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget(key)})
 			return err
 		}
 		fill := func(add func(key string) error) (n int) {
@@ -192,10 +193,10 @@ func TestQuotaIsChargedForHoldsAndKeyLimits(t *testing.T) {
 		if n := fill(hold); n == 0 {
 			t.Error("a quota that has just become full refuses a hold")
 		}
-		m.check(limit("k0", 2))
-		m.check(limit("k1", 0))
-		m.check(hold("k0"))
-		m.must(m.queues.DeleteQueue(m.ctx(), &pb.DeleteQueueRequest{Name: "q"}))
+		m.Check(limit("k0", 2))
+		m.Check(limit("k1", 0))
+		m.Check(hold("k0"))
+		m.Must(m.Queues.DeleteQueue(m.Ctx(), &pb.DeleteQueueRequest{Name: "q"}))
 		if used := m.quotaUse("q").GetMemoryBytes(); used != 0 {
 			t.Errorf("the deleted queue uses %d bytes, want 0", used)
 		}
@@ -219,11 +220,11 @@ func TestBadHoldsAndKeyLimitsAreRefused(t *testing.T) {
 			{"limit", `{"keys":[{"fair_key":"k", "rate":{"per_seconds":1}}]}`, "keys[0].rate.tasks"},
 			{"limit", `{"keys":[{"fair_key":"k", "max_running":1}, {"fair_key":"k", "max_running":2}]}`, "twice"},
 		} {
-			if code, text := m.call(http.MethodPost, "/v1/queues/q:"+c[0], c[1]); code != http.StatusBadRequest || !strings.Contains(text, c[2]) {
+			if code, text := m.Call(http.MethodPost, "/v1/queues/q:"+c[0], c[1]); code != http.StatusBadRequest || !strings.Contains(text, c[2]) {
 				t.Errorf("%s %.60s: got %d %s, want 400 with %q", c[0], c[1], code, text, c[2])
 			}
 		}
-		if _, err := m.queues.ListKeys(m.ctx(), &pb.ListKeysRequest{Name: "q"}); status.Code(err) != codes.NotFound {
+		if _, err := m.Queues.ListKeys(m.Ctx(), &pb.ListKeysRequest{Name: "q"}); status.Code(err) != codes.NotFound {
 			t.Errorf("keys of a queue that no request has created: got %v, want NotFound", err)
 		}
 	})

@@ -11,19 +11,20 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestQueues(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for i := range 5 {
-			m.enqueue(some(i+1, fmt.Sprint("q", i))...)
+			m.Enqueue(rpctest.Some(i+1, fmt.Sprint("q", i))...)
 		}
 		var names []string
 		req := &pb.ListQueuesRequest{Limit: 2}
 		for {
-			out, err := m.queues.ListQueues(m.ctx(), req)
-			m.check(err)
+			out, err := m.Queues.ListQueues(m.Ctx(), req)
+			m.Check(err)
 			for i, q := range out.GetQueues() {
 				names = append(names, q.GetName())
 				if int(q.GetPending()) != len(names) {
@@ -39,8 +40,8 @@ func TestQueues(t *testing.T) {
 		}
 		set := func(req *pb.SetQueueRequest) *pb.QueueSettings {
 			req.Name = "q0"
-			out, err := m.queues.SetQueue(m.ctx(), req)
-			m.check(err)
+			out, err := m.Queues.SetQueue(m.Ctx(), req)
+			m.Check(err)
 			return out.GetQueue().GetSettings()
 		}
 		got := set(&pb.SetQueueRequest{Settings: &pb.QueueSettings{MaxAttempts: 3, TimeoutSeconds: 2.5, Backoff: &pb.Backoff{InitialSeconds: 1}}})
@@ -50,14 +51,14 @@ func TestQueues(t *testing.T) {
 		if got = set(&pb.SetQueueRequest{Fields: []string{"timeout_seconds"}, Settings: &pb.QueueSettings{MaxAttempts: 9}}); got.GetTimeoutSeconds() != 0 || got.GetMaxAttempts() != 3 {
 			t.Errorf("settings %v", got)
 		}
-		if _, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q0", Fields: []string{"nope"}}); status.Code(err) != codes.InvalidArgument {
+		if _, err := m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q0", Fields: []string{"nope"}}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an unknown field: %v, want InvalidArgument", err)
 		}
 		for name, call := range map[string]func() error{
-			"get":   func() error { _, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "no"}); return err },
-			"purge": func() error { _, err := m.queues.PurgeQueue(m.ctx(), &pb.PurgeQueueRequest{Name: "no"}); return err },
+			"get":   func() error { _, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "no"}); return err },
+			"purge": func() error { _, err := m.Queues.PurgeQueue(m.Ctx(), &pb.PurgeQueueRequest{Name: "no"}); return err },
 			"resume": func() error {
-				_, err := m.queues.ResumeQueue(m.ctx(), &pb.ResumeQueueRequest{Name: "no"})
+				_, err := m.Queues.ResumeQueue(m.Ctx(), &pb.ResumeQueueRequest{Name: "no"})
 				return err
 			},
 		} {
@@ -70,49 +71,41 @@ func TestQueues(t *testing.T) {
 
 func TestQueueModes(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		ctx := m.ctx()
-		m.must(m.queues.PauseQueue(ctx, &pb.PauseQueueRequest{Name: "q"}))
-		w := m.work(hello("q"), 10)
-		m.enqueue(some(3, "q")...)
-		if out, err := m.queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"}); err != nil || !out.GetQueue().GetPaused() || out.GetQueue().GetPending() != 3 {
+		ctx := m.Ctx()
+		m.Must(m.Queues.PauseQueue(ctx, &pb.PauseQueueRequest{Name: "q"}))
+		w := m.Work(rpctest.Hello("q"), 10)
+		m.Enqueue(rpctest.Some(3, "q")...)
+		if out, err := m.Queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"}); err != nil || !out.GetQueue().GetPaused() || out.GetQueue().GetPending() != 3 {
 			t.Fatalf("paused: %v, %v", out, err)
 		}
-		m.must(m.queues.ResumeQueue(ctx, &pb.ResumeQueueRequest{Name: "q"}))
-		w.until(func() bool { return len(w.tasks) == 3 })
-		m.must(m.queues.DrainQueue(ctx, &pb.DrainQueueRequest{Name: "q"}))
-		out, err := m.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: some(1, "q")})
+		m.Must(m.Queues.ResumeQueue(ctx, &pb.ResumeQueueRequest{Name: "q"}))
+		w.Until(func() bool { return len(w.Tasks) == 3 })
+		m.Must(m.Queues.DrainQueue(ctx, &pb.DrainQueueRequest{Name: "q"}))
+		out, err := m.Tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: rpctest.Some(1, "q")})
 		if err != nil || out.GetResults()[0].GetError().GetReason() != "draining" {
 			t.Errorf("a draining queue: %v, %v", out, err)
 		}
-		w.send(&pb.WorkRequest{Goodbye: true})
-		w.end()
-		purged, err := m.queues.PurgeQueue(ctx, &pb.PurgeQueueRequest{Name: "q"})
+		w.Send(&pb.WorkRequest{Goodbye: true})
+		w.End()
+		purged, err := m.Queues.PurgeQueue(ctx, &pb.PurgeQueueRequest{Name: "q"})
 		if err != nil || purged.GetTasks() != 3 {
 			t.Errorf("purge: %v, %v", purged, err)
 		}
-		m.until("the queue is empty", func() bool {
-			out, err := m.queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"})
+		m.Until("the queue is empty", func() bool {
+			out, err := m.Queues.GetQueue(ctx, &pb.GetQueueRequest{Name: "q"})
 			return err == nil && out.GetQueue().GetPending() == 0
 		})
-		if n := m.late(); n != 0 {
+		if n := m.LateWakeups(); n != 0 {
 			t.Errorf("%v late wake-ups, want 0", n)
 		}
 	})
 }
 
-// set changes a queue's settings.
-func (m *member) set(name string, s *pb.QueueSettings) *pb.Queue {
-	m.t.Helper()
-	out, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: name, Settings: s})
-	m.check(err)
-	return out.GetQueue()
-}
-
 func TestQuotas(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.set("q", &pb.QueueSettings{MaxTasks: 2, MaxBytes: 100})
-		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: append(some(3, "q"), some(1, "other")...), RequestId: "r"})
-		m.check(err)
+		m.SetQueue("q", &pb.QueueSettings{MaxTasks: 2, MaxBytes: 100})
+		out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: append(rpctest.Some(3, "q"), rpctest.Some(1, "other")...), RequestId: "r"})
+		m.Check(err)
 		for i, r := range out.GetResults() {
 			if full := r.GetError().GetReason() == "queue_full"; full != (i == 2) {
 				t.Errorf("task %d: %v", i, r)
@@ -124,12 +117,12 @@ func TestQuotas(t *testing.T) {
 				"wait for tasks to finish, or raise the limit with 'rowlock queue set'" {
 			t.Errorf("refused: %v", refusal)
 		}
-		q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
+		q, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"})
 		if err != nil || q.GetQueue().GetLiveBytes() != 18 || q.GetQueue().GetSettings().GetMaxTasks() != 2 || q.GetQueue().GetPending() != 2 {
 			t.Errorf("got %v, error %v", q, err)
 		}
-		m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"max_tasks", "max_bytes"}}))
-		m.enqueue(some(1, "q")...)
+		m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"max_tasks", "max_bytes"}}))
+		m.Enqueue(rpctest.Some(1, "q")...)
 	})
 }
 
@@ -138,26 +131,26 @@ func TestDeadLetterQueue(t *testing.T) {
 		for text, s := range map[string]*pb.QueueSettings{
 			"must be another queue": {DeadLetterQueue: "mail"}, "is not a valid queue name": {DeadLetterQueue: "a b"},
 		} {
-			_, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "mail", Settings: s})
+			_, err := m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "mail", Settings: s})
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), text) {
 				t.Errorf("%v: %v", s, err)
 			}
 		}
-		if q := m.set("mail", &pb.QueueSettings{DeadLetterQueue: "mail-dead"}); q.GetSettings().GetDeadLetterQueue() != "mail-dead" {
+		if q := m.SetQueue("mail", &pb.QueueSettings{DeadLetterQueue: "mail-dead"}); q.GetSettings().GetDeadLetterQueue() != "mail-dead" {
 			t.Errorf("got %v", q)
 		}
-		id := m.enqueue(&pb.NewTask{Queue: "mail"})[0]
-		leased := m.lease(&pb.LeaseRequest{SessionId: m.session("mail")})
-		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: leased[0].GetToken(), Failure: &pb.Failure{Permanent: true}}))
-		if got := m.get(id); got.GetQueue() != "mail-dead" || got.GetOriginQueue() != "mail" || got.GetState() != pb.Task_dead_letter {
+		id := m.Enqueue(&pb.NewTask{Queue: "mail"})[0]
+		leased := m.Lease(&pb.LeaseRequest{SessionId: m.Session("mail")})
+		m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: id, Token: leased[0].GetToken(), Failure: &pb.Failure{Permanent: true}}))
+		if got := m.Get(id); got.GetQueue() != "mail-dead" || got.GetOriginQueue() != "mail" || got.GetState() != pb.Task_dead_letter {
 			t.Errorf("dead: %v", got)
 		}
-		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
+		why, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
 		if err != nil || !strings.Contains(why.GetSummary(), "it failed in queue mail") {
 			t.Errorf("got %v, error %v", why.GetSummary(), err)
 		}
-		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{id}}))
-		if got := m.get(id); got.GetQueue() != "mail" || got.GetOriginQueue() != "" || got.GetState() != pb.Task_pending {
+		m.Must(m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{id}}))
+		if got := m.Get(id); got.GetQueue() != "mail" || got.GetOriginQueue() != "" || got.GetState() != pb.Task_pending {
 			t.Errorf("retried: %v", got)
 		}
 	})
@@ -181,12 +174,12 @@ func TestInvalidQueueLimitsAreRejected(t *testing.T) {
 			"settings.fair_weights has 1001 keys, but may have at most":   {FairWeights: many},
 			"settings.priority_aging_seconds must not be negative, not -": {PriorityAgingSeconds: -1},
 		} {
-			_, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Settings: s})
+			_, err := m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Settings: s})
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), strings.TrimSuffix(want, ", not -")) {
 				t.Errorf("%v is refused with %v, want %q", s, err, want)
 			}
 		}
-		if q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"}); status.Code(err) != codes.NotFound {
+		if q, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"}); status.Code(err) != codes.NotFound {
 			t.Errorf("a refused setting made %v, %v, want NotFound", q, err)
 		}
 	})
@@ -197,70 +190,70 @@ func TestQueueLimitsDelayTasks(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		set := func(s *pb.QueueSettings, fields ...string) {
 			t.Helper()
-			m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Settings: s, Fields: fields}))
+			m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Settings: s, Fields: fields}))
 		}
 		reason := func(id string) *pb.Reason {
 			t.Helper()
-			out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
-			m.check(err)
+			out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+			m.Check(err)
 			return out.GetReasons()[0]
 		}
-		w := m.work(hello("q"), 10)
-		running := func(n int) func() bool { return func() bool { return len(w.tasks) == n } }
+		w := m.Work(rpctest.Hello("q"), 10)
+		running := func(n int) func() bool { return func() bool { return len(w.Tasks) == n } }
 
 		set(&pb.QueueSettings{MaxRunning: 1})
-		ids := m.enqueue(some(2, "q")...)
-		w.until(running(1))
+		ids := m.Enqueue(rpctest.Some(2, "q")...)
+		w.Until(running(1))
 		if r := reason(ids[1]); r.GetCode() != "queue_limit" || !strings.Contains(r.GetMessage(), "1 task of queue q") {
 			t.Errorf("at the queue's limit: got %v, want queue_limit", r)
 		}
 		set(nil, "max_running")
-		w.until(running(2))
+		w.Until(running(2))
 		set(&pb.QueueSettings{MaxRunning: 1}) // below the number of running tasks
-		ids = m.enqueue(some(1, "q")...)
+		ids = m.Enqueue(rpctest.Some(1, "q")...)
 		if r := reason(ids[0]); r.GetCode() != "queue_limit" || !strings.Contains(r.GetMessage(), "1 task of queue q") {
 			t.Errorf("with a limit below the running tasks: got %v, want queue_limit", r)
 		}
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}))
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids}))
 		set(nil, "max_running")
 
 		set(&pb.QueueSettings{KeyMaxRunning: 1})
-		ids = m.enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "b"})
-		w.until(running(4))
+		ids = m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "b"})
+		w.Until(running(4))
 		if r := reason(ids[1]); r.GetCode() != "key_limit" || !strings.Contains(r.GetMessage(), `"a"`) {
 			t.Errorf("at its key's limit: got %v, want key_limit", r)
 		}
-		first := w.tasks[2]
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(first, "")}})
-		w.until(running(5))
+		first := w.Tasks[2]
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{rpctest.Completed(first, "")}})
+		w.Until(running(5))
 
 		set(&pb.QueueSettings{Rate: &pb.Rate{Tasks: 1, PerSeconds: 3600}})
-		ids = m.enqueue(some(2, "q")...)
-		w.until(running(6))
+		ids = m.Enqueue(rpctest.Some(2, "q")...)
+		w.Until(running(6))
 		if r := reason(ids[1]); r.GetCode() != "queue_rate" || !r.GetUntil().AsTime().After(time.Now()) {
 			t.Errorf("at the queue's rate limit: got %v, want queue_rate", r)
 		}
 		set(nil, "rate")
-		w.until(running(7))
+		w.Until(running(7))
 		set(&pb.QueueSettings{Rate: &pb.Rate{Tasks: 1, PerSeconds: 0.5}})
-		m.enqueue(some(2, "q")...)
-		w.until(running(9)) // the rate limit releases them without further requests
+		m.Enqueue(rpctest.Some(2, "q")...)
+		w.Until(running(9)) // the rate limit releases them without further requests
 		set(nil, "rate")
 
-		ids = m.enqueue(&pb.NewTask{Queue: "q", SingletonKey: "s"}, &pb.NewTask{Queue: "q", SingletonKey: "s"})
-		w.until(running(10))
+		ids = m.Enqueue(&pb.NewTask{Queue: "q", SingletonKey: "s"}, &pb.NewTask{Queue: "q", SingletonKey: "s"})
+		w.Until(running(10))
 		if r := reason(ids[1]); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]) {
 			t.Errorf("with its singleton key in use: got %v, want singleton", r)
 		}
-		picky := m.enqueue(&pb.NewTask{Queue: "q", Require: map[string]string{"gpu": "yes"}})[0]
+		picky := m.Enqueue(&pb.NewTask{Queue: "q", Require: map[string]string{"gpu": "yes"}})[0]
 		if r := reason(picky); r.GetCode() != "no_capable_worker" || !strings.Contains(r.GetMessage(), "gpu=yes") {
 			t.Errorf("without a worker that has its labels: %v", r)
 		}
-		h := hello("q")
+		h := rpctest.Hello("q")
 		h.Worker.Labels = map[string]string{"gpu": "yes"}
-		capable := m.work(h, 1)
-		capable.until(func() bool { return len(capable.tasks) == 1 && capable.tasks[0].GetId() == picky })
-		if n := m.late(); n != 0 {
+		capable := m.Work(h, 1)
+		capable.Until(func() bool { return len(capable.Tasks) == 1 && capable.Tasks[0].GetId() == picky })
+		if n := m.LateWakeups(); n != 0 {
 			t.Errorf("%g wake-ups came late, want 0", n)
 		}
 	})
@@ -269,15 +262,15 @@ func TestQueueLimitsDelayTasks(t *testing.T) {
 // TestDeleteQueue checks that a queue can be deleted once it has only finished tasks, which are deleted with it.
 func TestDeleteQueue(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.json(http.MethodPost, "/v1/tasks", `{"tasks":[{"queue":"once"}]}`)["results"].([]any)[0].(map[string]any)["task_id"].(string)
-		code, text := m.call(http.MethodDelete, "/v1/queues/once", "")
+		id := m.JSON(http.MethodPost, "/v1/tasks", `{"tasks":[{"queue":"once"}]}`)["results"].([]any)[0].(map[string]any)["task_id"].(string)
+		code, text := m.Call(http.MethodDelete, "/v1/queues/once", "")
 		if code != http.StatusBadRequest || !strings.Contains(text, "queue_in_use") || !strings.Contains(text, "purge it") {
 			t.Errorf("with a task: %d %s", code, text)
 		}
-		m.json(http.MethodPost, "/v1/tasks/"+id+":cancel", "{}")
-		m.json(http.MethodDelete, "/v1/queues/once", "")
+		m.JSON(http.MethodPost, "/v1/tasks/"+id+":cancel", "{}")
+		m.JSON(http.MethodDelete, "/v1/queues/once", "")
 		for _, path := range []string{"/v1/queues/once", "/v1/tasks/" + id} {
-			if code, text := m.call(http.MethodGet, path, ""); code != http.StatusNotFound {
+			if code, text := m.Call(http.MethodGet, path, ""); code != http.StatusNotFound {
 				t.Errorf("%s is there: %d %s", path, code, text)
 			}
 		}
@@ -287,10 +280,10 @@ func TestDeleteQueue(t *testing.T) {
 func TestDeleteQueueWaitsForItsPurge(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for range 6 {
-			m.enqueue(some(1000, "big")...)
+			m.Enqueue(rpctest.Some(1000, "big")...)
 		}
-		m.json(http.MethodPost, "/v1/queues/big:purge", "{}")
-		if code, text := m.call(http.MethodDelete, "/v1/queues/big", ""); code != http.StatusOK {
+		m.JSON(http.MethodPost, "/v1/queues/big:purge", "{}")
+		if code, text := m.Call(http.MethodDelete, "/v1/queues/big", ""); code != http.StatusOK {
 			t.Errorf("%d %s", code, text)
 		}
 	})

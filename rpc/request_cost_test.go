@@ -23,9 +23,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/gateway"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/suite"
@@ -150,7 +150,7 @@ func sendRaw(ctx context.Context, conn grpc.ClientConnInterface, method string, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	desc := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	stream, err := conn.NewStream(ctx, desc, method, append(options, grpc.ForceCodec(rawCodec{}))...)
+	stream, err := conn.NewStream(ctx, desc, method, append(options, grpc.ForceCodec(rpctest.RawCodec{}))...)
 	if err != nil {
 		return err
 	}
@@ -217,10 +217,10 @@ func allRoutes(t *testing.T) (routes []route) {
 
 // sendHTTP sends a body as curl -d does, and returns the status. It returns 0 if the server closed the connection first.
 func (m *member) sendHTTP(method, path, body string) int {
-	r, err := http.NewRequestWithContext(m.life, method, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
-	m.check(err)
+	r, err := http.NewRequestWithContext(m.Life, method, "http://"+m.Server.HTTPAddr()+path, strings.NewReader(body))
+	m.Check(err)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	response, err := m.http.Do(r)
+	response, err := m.HTTP.Do(r)
 	if err != nil {
 		return 0
 	}
@@ -228,29 +228,29 @@ func (m *member) sendHTTP(method, path, body string) int {
 	return response.StatusCode
 }
 
-func withoutCheckpoints(n *raftfsm.Config, _ *Config) { n.Checkpoints.Interval = time.Hour }
+func withoutCheckpoints(c *rpctest.Config) { c.Node.Checkpoints.Interval = time.Hour }
 
 func TestRequestCostOfEveryRPC(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t, withoutCheckpoints)
-		peer := m.serve(m.server.members)
+		peer := m.Serve(m.server.members)
 		methods := methodsOf(t, m.server.grpc)
 		maps.Copy(methods, methodsOf(t, m.server.members))
 		for _, name := range slices.Sorted(maps.Keys(methods)) {
-			conn := m.conn
+			conn := m.Conn
 			if methods[name].Parent().Name() == "PeerService" {
 				conn = peer
 			}
 			requestShapes(methods[name].Input(), func(s shape) {
-				checkCost(t, name+" "+s.name, len(s.wire), s.elements, func() { sendRaw(m.life, conn, name, s.wire) })
+				checkCost(t, name+" "+s.name, len(s.wire), s.elements, func() { sendRaw(m.Life, conn, name, s.wire) })
 			})
 		}
-		m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+		m.Until("all memory is released", func() bool { return m.Metric("rowlock_api_request_memory_bytes") == 0 })
 	})
 }
 
 func TestRequestCostOfEveryRoute(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t, withoutCheckpoints)
 		form, calls := strings.Repeat("a=1&", shapeSize/4), `{"calls":[`+strings.Repeat("{},", shapeSize/3)+`{}]}`
 		covered := map[protoreflect.MessageDescriptor]bool{}
@@ -267,13 +267,13 @@ func TestRequestCostOfEveryRoute(t *testing.T) {
 				requestShapes(r.input, func(s shape) { check(s.name, "", "{"+s.json+"}", s.elements) })
 			}
 		}
-		m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+		m.Until("all memory is released", func() bool { return m.Metric("rowlock_api_request_memory_bytes") == 0 })
 	})
 }
 
 // TestRequestCostOfLargestBatches covers requests that succeed, including their replication and their responses.
 func TestRequestCostOfLargestBatches(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t, withoutCheckpoints, withRequestMemory(1<<20))
 		labels, labelled := map[string]string{}, 10_000
 		if !suite.Long() {
@@ -292,7 +292,7 @@ func TestRequestCostOfLargestBatches(t *testing.T) {
 			text, _ := protojson.Marshal(request)
 			body, elements := string(text), len(tasks)*(1+len(tasks[0].GetLabels()))
 			checkCost(t, "gRPC "+name, len(wire), elements, func() {
-				if err := sendRaw(m.life, m.conn, pb.TaskService_Enqueue_FullMethodName, wire); err != nil {
+				if err := sendRaw(m.Life, m.Conn, pb.TaskService_Enqueue_FullMethodName, wire); err != nil {
 					t.Error(name, err)
 				}
 			})

@@ -10,24 +10,25 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/externalscaler"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestScaler queries a follower as KEDA does, with the token in the trigger's metadata and no headers.
 func TestScaler(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		lead, follower := group[0], group[1]
-		admin := withToken(lead.ctx(), root)
+		admin := rpctest.WithToken(lead.Ctx(), root)
 		secret := func(name, role, queues string) string {
-			made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
+			made, err := pb.NewAccessServiceClient(lead.Conn).CreateToken(admin, &pb.CreateTokenRequest{
 				Name: name, Grants: []*pb.Grant{{Role: role, Queues: []string{queues}}},
 			})
-			lead.check(err)
+			lead.Check(err)
 			return made.GetSecret()
 		}
 		worker, foreign, producer := secret("worker", "worker", "mail.*"), secret("foreign", "worker", "other"), secret("producer", "producer", "mail.*")
-		scaler := externalscaler.NewExternalScalerClient(follower.conn)
+		scaler := externalscaler.NewExternalScalerClient(follower.Conn)
 		trigger := func(more ...string) *externalscaler.ScaledObjectRef {
 			m := map[string]string{"scalerAddress": "rowlock:7300", "queues": "mail.*", "tokenFromEnv": worker}
 			for i := 0; i < len(more); i += 2 {
@@ -37,12 +38,12 @@ func TestScaler(t *testing.T) {
 		}
 		tasks := func(ref *externalscaler.ScaledObjectRef) float64 {
 			t.Helper()
-			out, err := scaler.GetMetrics(follower.ctx(), &externalscaler.GetMetricsRequest{ScaledObjectRef: ref, MetricName: "tasks"})
-			lead.check(err)
+			out, err := scaler.GetMetrics(follower.Ctx(), &externalscaler.GetMetricsRequest{ScaledObjectRef: ref, MetricName: "tasks"})
+			lead.Check(err)
 			return out.GetMetricValues()[0].GetMetricValueFloat()
 		}
-		live, err := scaler.StreamIsActive(follower.ctx(), trigger())
-		lead.check(err)
+		live, err := scaler.StreamIsActive(follower.Ctx(), trigger())
+		lead.Check(err)
 		told := func(want bool) {
 			t.Helper()
 			if out, err := live.Recv(); err != nil || out.GetResult() != want {
@@ -51,17 +52,17 @@ func TestScaler(t *testing.T) {
 		}
 		told(false)
 		for queue, n := range map[string]int{"mail.a": 3, "mail.b": 4, "other": 5} {
-			lead.must(lead.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: some(n, queue)}))
+			lead.Must(lead.Tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: rpctest.Some(n, queue)}))
 		}
 		told(true)
-		follower.until("the follower has the tasks", func() bool { return tasks(trigger()) == 7 })
+		follower.Until("the follower has the tasks", func() bool { return tasks(trigger()) == 7 })
 		if n := tasks(trigger("queues", "mail.a=2, mail.a")); n != 3 {
 			t.Errorf("%g tasks of one queue, want 3", n)
 		}
 		if n := tasks(trigger("pool", "gpu")); n != 7 {
 			t.Errorf("%g tasks for a pool, want 7: they require none", n)
 		}
-		spec, err := scaler.GetMetricSpec(follower.ctx(), trigger("tasksPerWorker", "2.5"))
+		spec, err := scaler.GetMetricSpec(follower.Ctx(), trigger("tasksPerWorker", "2.5"))
 		if err != nil || spec.GetMetricSpecs()[0].GetTargetSizeFloat() != 2.5 || spec.GetMetricSpecs()[0].GetTargetSize() != 3 {
 			t.Errorf("the target is %v, %v", spec, err)
 		}
@@ -79,12 +80,12 @@ func TestScaler(t *testing.T) {
 			"no number":              {trigger("tasksPerWorker", "many"), codes.InvalidArgument, "tasksPerWorker"},
 			"bad labels":             {trigger("labels", "gpu"), codes.InvalidArgument, "labels"},
 		} {
-			if _, err := scaler.IsActive(follower.ctx(), c.ref); status.Code(err) != c.code || !strings.Contains(err.Error(), c.says) {
+			if _, err := scaler.IsActive(follower.Ctx(), c.ref); status.Code(err) != c.code || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("%s: %v, want %s with %q", name, err, c.code, c.says)
 			}
 		}
 
-		follower.stop()
+		follower.Stop()
 		if out, err := live.Recv(); !errors.Is(err, io.EOF) { // after an error, KEDA would wait longer each time
 			t.Errorf("got %v, %v from a stopping member, want io.EOF", out, err)
 		}

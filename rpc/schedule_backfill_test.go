@@ -13,15 +13,15 @@ import (
 // TestBackfillReportsFiredTicks backfills around a pause, and then until its own entries have displaced the ticks from the history.
 func TestBackfillReportsFiredTicks(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := m.schedules()
+		c := m.Schedules()
 		zero := time.Now().Truncate(10 * time.Second).Add(10 * time.Second)
 		tick := func(n int) time.Time { return zero.Add(time.Duration(n) * 10 * time.Second) }
 		sleepPast := func(n int) { time.Sleep(time.Until(tick(n).Add(5 * time.Second))) }
 		expect := func(req *pb.BackfillScheduleRequest, from, to int, want string) time.Time {
 			t.Helper()
 			req.Name, req.From, req.To = "s", timestamppb.New(tick(from)), timestamppb.New(tick(to))
-			resp, err := c.BackfillSchedule(m.ctx(), req)
-			m.check(err)
+			resp, err := c.BackfillSchedule(m.Ctx(), req)
+			m.Check(err)
 			got := ""
 			for _, r := range resp.GetResults() {
 				got += map[string]string{"fired": "F", "not_fired": "-", "unknown": "?"}[r.GetHistory()]
@@ -34,14 +34,14 @@ func TestBackfillReportsFiredTicks(t *testing.T) {
 		preview := &pb.BackfillScheduleRequest{DryRun: true}
 
 		sleepPast(0)
-		put, err := c.PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+		put, err := c.PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 			Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: &pb.NewTask{Queue: "q"}, Overlap: pb.Overlap_allow, HistoryTicks: 16,
 		})
-		m.check(err)
+		m.Check(err)
 		sleepPast(1)
-		m.must(c.PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "s"}))
+		m.Must(c.PauseSchedule(m.Ctx(), &pb.PauseScheduleRequest{Name: "s"}))
 		sleepPast(3)
-		m.must(c.ResumeSchedule(m.ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
+		m.Must(c.ResumeSchedule(m.Ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
 		sleepPast(5)
 		if got, want := expect(preview, 0, 5, "?F--FF"), put.GetSchedule().GetCreatedAt().AsTime(); !got.Equal(want) {
 			t.Errorf("a complete history starts at %v, want the schedule's creation at %v", got, want)

@@ -6,27 +6,28 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestDeadLettersAreGroupedBySchedule(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		for _, name := range []string{"backup", "report"} {
-			m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+			m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 				Name: name, Spec: &pb.ScheduleSpec{Expression: "0 0 29 2 *"}, Task: &pb.NewTask{Queue: "q", Kind: "k"},
 			}))
 		}
 		for _, name := range []string{"backup", "report", "backup"} {
-			m.trigger(name)
-			m.kill(m.leaseNext(session), "exit status 1")
-			m.enqueue(&pb.NewTask{Queue: "q", TtlSeconds: 1}) // has no error, and must not inherit the previous task's schedule
+			m.Trigger(name)
+			m.Kill(m.LeaseNext(session), "exit status 1")
+			m.Enqueue(&pb.NewTask{Queue: "q", TtlSeconds: 1}) // has no error, and must not inherit the previous task's schedule
 			time.Sleep(2 * time.Second)
 		}
-		m.deadLetter("q", session, "exit status 1")
+		m.DeadLetter("q", session, "exit status 1")
 		for bySchedule, want := range map[bool][]string{false: {"3 unset", "4 unset"}, true: {`1 ""`, `1 "report"`, `2 "backup"`, `3 ""`}} {
-			out, err := m.operations().ListDeadLetterGroups(m.ctx(), &pb.ListDeadLetterGroupsRequest{BySchedule: bySchedule})
-			m.check(err)
+			out, err := m.Operations().ListDeadLetterGroups(m.Ctx(), &pb.ListDeadLetterGroupsRequest{BySchedule: bySchedule})
+			m.Check(err)
 			var got []string
 			for _, g := range out.GetGroups() {
 				if g.Schedule == nil {
@@ -44,21 +45,21 @@ func TestDeadLettersAreGroupedBySchedule(t *testing.T) {
 
 func TestOneOutageIsOneGroupThatNamesItsSchedules(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		fail := func(name string) {
-			m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+			m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 				Name: name, Spec: &pb.ScheduleSpec{Expression: "0 0 29 2 *"}, Task: &pb.NewTask{Queue: "q"},
 			}))
-			m.trigger(name)
-			m.kill(m.leaseNext(session), "exit status 1")
+			m.Trigger(name)
+			m.Kill(m.LeaseNext(session), "exit status 1")
 		}
 		for _, name := range "lkjihgfedcbal" {
 			fail(string(name))
 		}
-		m.enqueue(&pb.NewTask{Queue: "q"})
-		m.kill(m.leaseNext(session), "exit status 1")
-		out, err := m.operations().ListDeadLetterGroups(m.ctx(), &pb.ListDeadLetterGroupsRequest{})
-		m.check(err)
+		m.Enqueue(&pb.NewTask{Queue: "q"})
+		m.Kill(m.LeaseNext(session), "exit status 1")
+		out, err := m.Operations().ListDeadLetterGroups(m.Ctx(), &pb.ListDeadLetterGroupsRequest{})
+		m.Check(err)
 		var got string
 		for _, g := range out.GetGroups() {
 			got += fmt.Sprintf("%d tasks of %d schedules:", g.GetTasks(), g.GetSchedulesTotal())
@@ -83,23 +84,24 @@ func TestEffectiveDeadlineDecidesTheVerdict(t *testing.T) {
 		"declared": {"0 0 1 6 *", 90, 90 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				m := startExamined(t)
-				put, err := m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+			rpctest.Simulate(t, func(t *testing.T) {
+				var apiClock rpctest.SkewedClock
+				m := start(t, rpctest.WithClock(&apiClock))
+				put, err := m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 					Name: "job", Spec: &pb.ScheduleSpec{Expression: test.expression}, Task: &pb.NewTask{Queue: "q"}, DeadlineSeconds: test.declared,
 				})
-				m.check(err)
+				m.Check(err)
 				if got := put.GetSchedule().GetEffectiveDeadlineSeconds(); got != test.want.Seconds() {
 					t.Fatalf("the deadline is %v s, want %v", got, test.want)
 				}
-				m.trigger("job")
-				m.leaseNext(m.session("q"))
-				m.ahead.Store(int64(test.want - 5*time.Second))
-				if h := m.health("job"); h.GetUnhealthy() {
+				m.Trigger("job")
+				m.LeaseNext(m.Session("q"))
+				apiClock.Ahead.Store(int64(test.want - 5*time.Second))
+				if h := m.Health("job"); h.GetUnhealthy() {
 					t.Errorf("before the deadline: %s", h.GetReason())
 				}
-				m.ahead.Store(int64(test.want + 5*time.Second))
-				m.hasHealth("job", "overdue", "the deadline has passed")
+				apiClock.Ahead.Store(int64(test.want + 5*time.Second))
+				m.HasHealth("job", "overdue", "the deadline has passed")
 			})
 		})
 	}

@@ -40,7 +40,7 @@ func TestPlaceholderWarnings(t *testing.T) {
 // date from UTC.
 func TestScheduleLocalDate(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c, ctx := m.schedules(), m.ctx()
+		c, ctx := m.Schedules(), m.Ctx()
 		for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
 			zone, _ := time.LoadLocation(name)
 			req := &pb.PutScheduleRequest{
@@ -55,18 +55,18 @@ func TestScheduleLocalDate(t *testing.T) {
 			if err != nil || put.GetSchedule().GetDescription() != "Every second" {
 				t.Fatal(put, err)
 			}
-			m.must(c.TriggerSchedule(ctx, &pb.TriggerScheduleRequest{Name: req.GetName()}))
+			m.Must(c.TriggerSchedule(ctx, &pb.TriggerScheduleRequest{Name: req.GetName()}))
 			past := timestamppb.New(time.Date(1999, 1, 1, 10, 30, 0, 0, time.UTC))
-			m.must(c.BackfillSchedule(ctx, &pb.BackfillScheduleRequest{Name: req.GetName(), From: past, To: past}))
+			m.Must(c.BackfillSchedule(ctx, &pb.BackfillScheduleRequest{Name: req.GetName(), From: past, To: past}))
 			origins := map[string]bool{}
-			m.until("a tick of each origin", func() bool {
+			m.Until("a tick of each origin", func() bool {
 				history, err := c.ListScheduleHistory(ctx, &pb.ListScheduleHistoryRequest{Name: req.GetName()})
-				m.check(err)
+				m.Check(err)
 				for _, tick := range history.GetTicks() {
 					if tick.GetOutcome() != "fired" {
 						continue
 					}
-					got, want := m.get(tick.GetTaskId()), tick.GetNominalAt().AsTime().In(zone).Format(time.DateOnly)
+					got, want := m.Get(tick.GetTaskId()), tick.GetNominalAt().AsTime().In(zone).Format(time.DateOnly)
 					if string(got.GetPayload()) != want || strings.Contains(got.GetUniqueKey(), "{") {
 						t.Fatalf("%s in %s: payload %s and key %s, want %s", tick.GetOrigin(), name, got.GetPayload(), got.GetUniqueKey(), want)
 					}

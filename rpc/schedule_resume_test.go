@@ -5,24 +5,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestHistorySaysThatARunWasReplaced(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withTTL(time.Hour))
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithTTL(time.Hour))
 		m.putManual("s", &pb.NewTask{Queue: "q", Kind: "old"})
-		m.trigger("s")
+		m.Trigger("s")
 		m.putManual("s", &pb.NewTask{Queue: "q", Kind: "new"})
-		worker := hello("q").GetWorker()
+		worker := rpctest.Hello("q").GetWorker()
 		worker.Kinds = []string{"new"}
-		session, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{Worker: worker})
-		m.check(err)
-		m.trigger("s")
+		session, err := m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{Worker: worker})
+		m.Check(err)
+		m.Trigger("s")
 		expect := func(says ...string) {
 			t.Helper()
-			history, err := m.schedules().ListScheduleHistory(m.ctx(), &pb.ListScheduleHistoryRequest{Name: "s"})
-			m.check(err)
+			history, err := m.Schedules().ListScheduleHistory(m.Ctx(), &pb.ListScheduleHistoryRequest{Name: "s"})
+			m.Check(err)
 			for _, text := range says {
 				if ticks := history.GetTicks(); ticks[0].GetOutcome() != "fired" || !strings.Contains(ticks[0].GetMessage(), text) || ticks[1].GetMessage() != "" {
 					t.Errorf("got the history %v, want %q in the last tick only", ticks, text)
@@ -31,11 +32,11 @@ func TestHistorySaysThatARunWasReplaced(t *testing.T) {
 		}
 		const replaced = "replaced a waiting run: its kind or payload was outdated"
 		expect(replaced)
-		m.kill(m.leaseNext(session.GetSessionId()), "boom")
+		m.Kill(m.LeaseNext(session.GetSessionId()), "boom")
 		expect(replaced, "boom")
 
-		m.trigger("s")
-		m.completeWith(m.leaseNext(session.GetSessionId()), nil)
-		m.hasHealth("s", "ok", "succeeded")
+		m.Trigger("s")
+		m.CompleteWith(m.LeaseNext(session.GetSessionId()), nil)
+		m.HasHealth("s", "ok", "succeeded")
 	})
 }

@@ -15,42 +15,21 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func (m *member) schedules() pb.ScheduleServiceClient { return pb.NewScheduleServiceClient(m.conn) }
-
-// onceADay returns a daily spec that does not fire during a test. Its time is hours away, and avoids daylight saving transitions.
-func onceADay() *pb.ScheduleSpec {
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	if err != nil {
-		panic(err)
-	}
-	hour := time.Now().In(berlin).Add(12 * time.Hour).Hour()
-	if hour == 2 || hour == 3 {
-		hour = 5
-	}
-	return &pb.ScheduleSpec{Expression: fmt.Sprintf("30 %d * * *", hour), TimeZone: berlin.String()}
-}
-
-func daily(name string) *pb.PutScheduleRequest {
-	return &pb.PutScheduleRequest{
-		Name: name, Spec: onceADay(),
-		Task: &pb.NewTask{Queue: "reports", Kind: "build", Payload: []byte("{{schedule}}")},
-	}
-}
-
 // TestScheduleLifecycle calls every method of the schedule service.
 func TestScheduleLifecycle(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c, ctx := m.schedules(), m.ctx()
+		c, ctx := m.Schedules(), m.Ctx()
 		check := func(err error) {
 			t.Helper()
-			m.check(err)
+			m.Check(err)
 		}
-		dry := daily("nightly")
+		dry := rpctest.Daily("nightly")
 		dry.DryRun = true
 		put, err := c.PutSchedule(ctx, dry)
 		check(err)
@@ -60,7 +39,7 @@ func TestScheduleLifecycle(t *testing.T) {
 		if _, err := c.GetSchedule(ctx, &pb.GetScheduleRequest{Name: "nightly"}); status.Code(err) != codes.NotFound {
 			t.Errorf("after a dry run there is a schedule: %v, want NotFound", err)
 		}
-		put, err = c.PutSchedule(ctx, daily("nightly"))
+		put, err = c.PutSchedule(ctx, rpctest.Daily("nightly"))
 		check(err)
 		s := put.GetSchedule()
 		if s.GetRevision() != 1 || s.GetMisfire().GetGraceSeconds() != 60 || s.GetHistoryTicks() != 100 || string(s.GetTask().GetPayload()) != "{{schedule}}" ||
@@ -74,7 +53,7 @@ func TestScheduleLifecycle(t *testing.T) {
 		if again.GetTaskId() != trigger.GetTaskId() {
 			t.Errorf("the same trigger made %s and %s", trigger.GetTaskId(), again.GetTaskId())
 		}
-		if x := m.get(trigger.GetTaskId()); x.GetSchedule() != "nightly" || string(x.GetPayload()) != "nightly" || x.GetNominalAt() == nil {
+		if x := m.Get(trigger.GetTaskId()); x.GetSchedule() != "nightly" || string(x.GetPayload()) != "nightly" || x.GetNominalAt() == nil {
 			t.Errorf("its task: %v", x)
 		}
 		_, err = c.TriggerSchedule(ctx, &pb.TriggerScheduleRequest{Name: "nightly"})
@@ -111,7 +90,7 @@ func TestScheduleLifecycle(t *testing.T) {
 			t.Errorf("history: %v", ticks)
 		}
 		for i := range 3 {
-			check2(c.PutSchedule(ctx, daily(fmt.Sprint("list-", i))))
+			check2(c.PutSchedule(ctx, rpctest.Daily(fmt.Sprint("list-", i))))
 		}
 		page, err := c.ListSchedules(ctx, &pb.ListSchedulesRequest{Limit: 2, Prefix: "list-"})
 		check(err)
@@ -138,21 +117,21 @@ func second[T any](_ T, err error) error { return err }
 // TestScheduleListIsBounded checks that large schedules are split into pages that fit in a response.
 func TestScheduleListIsBounded(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c, ctx := m.schedules(), m.ctx()
+		c, ctx := m.Schedules(), m.Ctx()
 		const n = 300
 		labels := map[string]string{}
 		for i := range message.MaxLabels {
 			labels[fmt.Sprint(i)] = strings.Repeat("v", message.MaxLabelValue)
 		}
 		for i := range n {
-			req := daily(fmt.Sprintf("s%03d", i))
+			req := rpctest.Daily(fmt.Sprintf("s%03d", i))
 			req.Task.Labels = labels
-			m.must(c.PutSchedule(ctx, req))
+			m.Must(c.PutSchedule(ctx, req))
 		}
 		pages, got := 0, 0
 		for cursor := ""; pages == 0 || cursor != ""; pages++ {
 			page, err := c.ListSchedules(ctx, &pb.ListSchedulesRequest{Limit: 1000, Cursor: cursor})
-			m.check(err)
+			m.Check(err)
 			for _, s := range page.GetSchedules() {
 				if s.GetName() != fmt.Sprintf("s%03d", got) {
 					t.Fatalf("schedule %d is %s", got, s.GetName())
@@ -170,7 +149,7 @@ func TestScheduleListIsBounded(t *testing.T) {
 // TestScheduleErrors checks that an invalid request is rejected with the field's name, and that nothing is stored.
 func TestScheduleErrors(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c, ctx := m.schedules(), m.ctx()
+		c, ctx := m.Schedules(), m.Ctx()
 		now := time.Now()
 		change := func(r *pb.PutScheduleRequest) *pb.ScheduledWorkflow {
 			r.Task, r.Workflow = nil, aWorkflow()
@@ -211,7 +190,7 @@ func TestScheduleErrors(t *testing.T) {
 				r.Task, r.Batch = nil, &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "u"}, {Queue: "q", UniqueKey: "u"}}}
 			},
 			"batch.on_death.run_at is not allowed": func(r *pb.PutScheduleRequest) {
-				r.Task, r.Batch = nil, &pb.ScheduledBatch{Tasks: some(1, "q"), OnDeath: &pb.NewTask{Queue: "q", RunAt: timestamppb.New(now)}}
+				r.Task, r.Batch = nil, &pb.ScheduledBatch{Tasks: rpctest.Some(1, "q"), OnDeath: &pb.NewTask{Queue: "q", RunAt: timestamppb.New(now)}}
 			},
 			"misfire.policy 9 is unknown":     func(r *pb.PutScheduleRequest) { r.Misfire = &pb.Misfire{Policy: 9} },
 			"misfire.catch_up_ticks must be":  func(r *pb.PutScheduleRequest) { r.Misfire = &pb.Misfire{Policy: pb.Misfire_catch_up} },
@@ -221,7 +200,7 @@ func TestScheduleErrors(t *testing.T) {
 			"history_ticks must be":           func(r *pb.PutScheduleRequest) { r.HistoryTicks = 1001 },
 			"request_id has 65 bytes":         func(r *pb.PutScheduleRequest) { r.RequestId = strings.Repeat("x", 65) },
 		} {
-			req := daily("s")
+			req := rpctest.Daily("s")
 			change(req)
 			if _, err := c.PutSchedule(ctx, req); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 				t.Errorf("want %q: %v", want, err)
@@ -230,7 +209,7 @@ func TestScheduleErrors(t *testing.T) {
 		if list, err := c.ListSchedules(ctx, &pb.ListSchedulesRequest{}); err != nil || len(list.GetSchedules()) != 0 {
 			t.Errorf("left behind: %v, %v", list, err)
 		}
-		m.must(c.PutSchedule(ctx, daily("s")))
+		m.Must(c.PutSchedule(ctx, rpctest.Daily("s")))
 		for want, req := range map[string]*pb.BackfillScheduleRequest{
 			"from is required":     {Name: "s"},
 			"to is in the future":  {Name: "s", From: timestamppb.New(now), To: timestamppb.New(now.Add(time.Hour))},
@@ -263,7 +242,7 @@ func TestScheduleErrors(t *testing.T) {
 // every field of the schedule and of its task.
 func TestScheduleRoundTrips(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := m.schedules()
+		c := m.Schedules()
 		priority := uint32(7)
 		now := time.Now().Truncate(time.Second)
 		req := &pb.PutScheduleRequest{
@@ -295,9 +274,9 @@ func TestScheduleRoundTrips(t *testing.T) {
 				}
 			}
 		}
-		m.must(c.PutSchedule(m.ctx(), req))
+		m.Must(c.PutSchedule(m.Ctx(), req))
 		definition := func(name string) string {
-			s := m.json(http.MethodGet, "/v1/schedules/"+name, "")["schedule"].(map[string]any)
+			s := m.JSON(http.MethodGet, "/v1/schedules/"+name, "")["schedule"].(map[string]any)
 			for _, own := range []string{"name", "revision", "created_at", "updated_at"} {
 				delete(s, own)
 			}
@@ -305,10 +284,10 @@ func TestScheduleRoundTrips(t *testing.T) {
 			return string(text)
 		}
 		want := definition("one")
-		whole, _ := json.Marshal(m.json(http.MethodGet, "/v1/schedules/one", ""))
-		plain, _ := json.Marshal(m.json(http.MethodGet, "/v1/schedules/one", "")["schedule"])
+		whole, _ := json.Marshal(m.JSON(http.MethodGet, "/v1/schedules/one", ""))
+		plain, _ := json.Marshal(m.JSON(http.MethodGet, "/v1/schedules/one", "")["schedule"])
 		for name, body := range map[string]string{"two": string(whole), "three": string(plain), "one": string(whole)} {
-			m.json(http.MethodPut, "/v1/schedules/"+name, body)
+			m.JSON(http.MethodPut, "/v1/schedules/"+name, body)
 			if got := definition(name); got != want {
 				t.Errorf("%s is\n%s, want\n%s", name, got, want)
 			}
@@ -321,19 +300,19 @@ func TestResumeDuringPutUsesNewSpec(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		put := func(expression string) {
 			req := &pb.PutScheduleRequest{Name: "s", Paused: true, Spec: &pb.ScheduleSpec{Expression: expression}, Task: &pb.NewTask{Queue: "q"}}
-			if _, err := m.schedules().PutSchedule(m.ctx(), req); err != nil {
+			if _, err := m.Schedules().PutSchedule(m.Ctx(), req); err != nil {
 				t.Error(err)
 			}
 		}
 		put("0 0 29 2 *")
 		puts := 0
-		service := &scheduleService{limits: m.server.cfg.Limits, now: time.Now, waits: m.server.schedules.waits, node: &busyNode{Node: m.node, meanwhile: func() {
+		service := &scheduleService{limits: m.server.cfg.Limits, now: time.Now, waits: m.server.schedules.waits, node: &busyNode{Node: m.Node, meanwhile: func() {
 			if puts++; puts == 1 {
 				put("* * * * *")
 			}
 		}}}
-		m.must(service.ResumeSchedule(node.BeginCall(m.ctx(), m.node.Timeline()), &pb.ResumeScheduleRequest{Name: "s"}))
-		got, err := m.schedules().GetSchedule(m.ctx(), &pb.GetScheduleRequest{Name: "s"})
+		m.Must(service.ResumeSchedule(node.BeginCall(m.Ctx(), m.Node.Timeline()), &pb.ResumeScheduleRequest{Name: "s"}))
+		got, err := m.Schedules().GetSchedule(m.Ctx(), &pb.GetScheduleRequest{Name: "s"})
 		if err != nil || got.GetSchedule().GetPaused() || time.Until(got.GetSchedule().GetNextTimes()[0].AsTime()) > time.Minute {
 			t.Errorf("resumed: %v, %v", got, err)
 		}
@@ -352,44 +331,44 @@ func aWorkflow() *pb.ScheduledWorkflow {
 // overlap errors identify the result as a workflow or batch.
 func TestScheduleCreatesWorkflowsAndBatches(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		c := m.schedules()
+		c := m.Schedules()
 		for kind, req := range map[string]*pb.PutScheduleRequest{
 			"workflow": {Workflow: aWorkflow()},
 			"batch": {Batch: &pb.ScheduledBatch{
-				Name: "b", Tasks: some(2, "q"), OnSuccess: &pb.NewTask{Queue: "q", Kind: "s"}, OnDeath: &pb.NewTask{Queue: "q", Kind: "d"}, OnComplete: &pb.NewTask{Queue: "q", Kind: "c"},
+				Name: "b", Tasks: rpctest.Some(2, "q"), OnSuccess: &pb.NewTask{Queue: "q", Kind: "s"}, OnDeath: &pb.NewTask{Queue: "q", Kind: "d"}, OnComplete: &pb.NewTask{Queue: "q", Kind: "c"},
 			}},
 		} {
-			req.Name, req.Spec = kind, onceADay()
-			m.must(c.PutSchedule(m.ctx(), req))
-			read := m.json(http.MethodGet, "/v1/schedules/"+kind, "")
+			req.Name, req.Spec = kind, rpctest.OnceADay()
+			m.Must(c.PutSchedule(m.Ctx(), req))
+			read := m.JSON(http.MethodGet, "/v1/schedules/"+kind, "")
 			body, _ := json.Marshal(read)
-			m.json(http.MethodPut, "/v1/schedules/again-"+kind, string(body))
+			m.JSON(http.MethodPut, "/v1/schedules/again-"+kind, string(body))
 			made := func(name string) string {
-				text, _ := json.Marshal(m.json(http.MethodGet, "/v1/schedules/"+name, "")["schedule"].(map[string]any)[kind])
+				text, _ := json.Marshal(m.JSON(http.MethodGet, "/v1/schedules/"+name, "")["schedule"].(map[string]any)[kind])
 				return string(text)
 			}
 			if want := made(kind); made("again-"+kind) != want || !strings.Contains(want, `"tasks":[{`) {
 				t.Errorf("what was read is put as\n%s, want\n%s", made("again-"+kind), want)
 			}
 			field := kind + "_id"
-			id, _ := m.json(http.MethodPost, "/v1/schedules/"+kind+":trigger", "{}")[field].(string)
+			id, _ := m.JSON(http.MethodPost, "/v1/schedules/"+kind+":trigger", "{}")[field].(string)
 			if id == "" {
 				t.Fatalf("a trigger names no %s", kind)
 			}
-			if _, text := m.call(http.MethodPost, "/v1/schedules/"+kind+":trigger", "{}"); !strings.Contains(text, kind+" "+id+" of schedule") {
+			if _, text := m.Call(http.MethodPost, "/v1/schedules/"+kind+":trigger", "{}"); !strings.Contains(text, kind+" "+id+" of schedule") {
 				t.Errorf("refused by an overlap: %s", text)
 			}
-			for _, tick := range m.json(http.MethodGet, "/v1/schedules/"+kind+"/history", "")["ticks"].([]any) {
+			for _, tick := range m.JSON(http.MethodGet, "/v1/schedules/"+kind+"/history", "")["ticks"].([]any) {
 				if got := tick.(map[string]any)[field]; got != id {
 					t.Errorf("the history names %v, want %s", got, id)
 				}
 			}
-			live := m.json(http.MethodGet, "/v1/schedules/"+kind, "")["schedule"].(map[string]any)["live_"+kind+"_ids"]
+			live := m.JSON(http.MethodGet, "/v1/schedules/"+kind, "")["schedule"].(map[string]any)["live_"+kind+"_ids"]
 			if fmt.Sprint(live) != "["+id+"]" {
 				t.Errorf("live are %v", live)
 			}
 			from := time.Now().AddDate(0, 0, -2).UTC().Format(time.RFC3339)
-			for _, r := range m.json(http.MethodPost, "/v1/schedules/"+kind+":backfill", fmt.Sprintf(`{"from":%q}`, from))["results"].([]any) {
+			for _, r := range m.JSON(http.MethodPost, "/v1/schedules/"+kind+":backfill", fmt.Sprintf(`{"from":%q}`, from))["results"].([]any) {
 				if r.(map[string]any)[field] == "" {
 					t.Errorf("backfilled %v", r)
 				}
@@ -401,22 +380,22 @@ func TestScheduleCreatesWorkflowsAndBatches(t *testing.T) {
 // TestScheduleFires checks that a schedule created over HTTP fires by itself, and that each lease identifies its tick.
 func TestScheduleFires(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.schedules()
+		m.Schedules()
 		body := `{"spec":{"expression":"* * * * * *"},"task":{"queue":"q","payload_json":{"for":"{{nominal_time}}"}},"overlap":"queue_one"}`
-		m.json(http.MethodPut, "/v1/schedules/often", body)
-		session, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q"}}}})
-		m.check(err)
+		m.JSON(http.MethodPut, "/v1/schedules/often", body)
+		session, err := m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q"}}}})
+		m.Check(err)
 		seen := map[string]bool{}
 		for len(seen) < 2 {
-			leased, err := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: session.GetSessionId(), MaxTasks: 1, WaitSeconds: 60})
-			m.check(err)
+			leased, err := m.Workers.Lease(m.Ctx(), &pb.LeaseRequest{SessionId: session.GetSessionId(), MaxTasks: 1, WaitSeconds: 60})
+			m.Check(err)
 			for _, x := range leased.GetTasks() {
 				nominal := x.GetRelated().GetNominalAt().AsTime().Format(time.RFC3339)
 				if x.GetRelated().GetSchedule() != "often" || string(x.GetPayload()) != fmt.Sprintf(`{"for":%q}`, nominal) || seen[nominal] {
 					t.Errorf("leased %v", x)
 				}
 				seen[nominal] = true
-				m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: x.GetId(), Token: x.GetToken()}))
+				m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: x.GetId(), Token: x.GetToken()}))
 			}
 		}
 	})

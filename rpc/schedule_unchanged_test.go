@@ -23,19 +23,19 @@ func TestUnchangedScheduleWritesNothing(t *testing.T) {
 			{Name: "workflow", Spec: spec, Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{template}}},
 		}
 		for _, req := range declared {
-			m.must(m.schedules().PutSchedule(m.ctx(), req))
+			m.Must(m.Schedules().PutSchedule(m.Ctx(), req))
 		}
 		for _, wait := range []time.Duration{0, 5 * time.Minute} { // before and after the end
 			time.Sleep(wait)
 			audited := len(m.auditCounts("put schedule"))
 			for _, req := range declared {
 				req.RequestId = req.GetName() + wait.String()
-				out, err := m.schedules().PutSchedule(m.ctx(), req)
+				out, err := m.Schedules().PutSchedule(m.Ctx(), req)
 				if err != nil || out.GetSchedule().GetRevision() != 1 {
 					t.Errorf("%s after %v: got revision %d and %v, want revision 1", req.GetName(), wait, out.GetSchedule().GetRevision(), err)
 				}
 			}
-			if got, ids := len(m.auditCounts("put schedule")), m.storedRequestIDs(); got != audited || audited == 0 || ids != 0 {
+			if got, ids := len(m.auditCounts("put schedule")), m.StoredRequestIDs(); got != audited || audited == 0 || ids != 0 {
 				t.Errorf("after %v: got %d audit records and %d request IDs, want %d and none", wait, got, ids, audited)
 			}
 		}
@@ -54,7 +54,7 @@ func TestEveryChangeOfAScheduleIsStored(t *testing.T) {
 			{Paused: true},
 		} {
 			proto.Merge(req, change)
-			out, err := m.schedules().PutSchedule(m.ctx(), req)
+			out, err := m.Schedules().PutSchedule(m.Ctx(), req)
 			if got := out.GetSchedule().GetRevision(); err != nil || got != uint64(i+1) {
 				t.Errorf("%v: got revision %d and %v, want revision %d", change, got, err, i+1)
 			}
@@ -66,12 +66,12 @@ func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		in := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(d)) }
 		put := func(name string, spec *pb.ScheduleSpec, skip, dryRun bool) (*pb.PutScheduleResponse, error) {
-			return m.schedules().PutSchedule(m.ctx(),
+			return m.Schedules().PutSchedule(m.Ctx(),
 				&pb.PutScheduleRequest{Name: name, Spec: spec, Task: &pb.NewTask{Queue: "q"}, SkipIfEnded: skip, DryRun: dryRun})
 		}
 		ended := &pb.ScheduleSpec{Expression: "@every 1m", EndAt: in(90 * time.Second)}
-		m.must(put("stored", ended, true, false))
-		m.must(put("firing", &pb.ScheduleSpec{Expression: "@daily"}, true, false))
+		m.Must(put("stored", ended, true, false))
+		m.Must(put("firing", &pb.ScheduleSpec{Expression: "@daily"}, true, false))
 		time.Sleep(5 * time.Minute)
 		audited := len(m.auditCounts("put schedule"))
 		for _, tt := range []struct {
@@ -101,7 +101,7 @@ func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
 				t.Errorf("%s: a skipped schedule has an audit record", tt.name)
 			}
 		}
-		if list, err := m.schedules().ListSchedules(m.ctx(), &pb.ListSchedulesRequest{}); err != nil || len(list.GetSchedules()) != 2 {
+		if list, err := m.Schedules().ListSchedules(m.Ctx(), &pb.ListSchedulesRequest{}); err != nil || len(list.GetSchedules()) != 2 {
 			t.Errorf("got %v and %v, want only the first two schedules", list, err)
 		}
 	})

@@ -6,33 +6,34 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // warnsOfPut stores a schedule after a dry run, and then again. All three responses and the health must contain the text, or have no
 // warning if it is empty.
 func (m *member) warnsOfPut(put *pb.PutScheduleRequest, want string) {
-	m.t.Helper()
+	m.T.Helper()
 	for _, dryRun := range []bool{true, false, false} {
 		put.DryRun = dryRun
-		resp, err := m.schedules().PutSchedule(m.ctx(), put)
-		m.check(err)
+		resp, err := m.Schedules().PutSchedule(m.Ctx(), put)
+		m.Check(err)
 		got := strings.Join(resp.GetWarnings(), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
-			m.t.Fatalf("dry run %v: got the warnings %q, want %q", dryRun, got, want)
+			m.T.Fatalf("dry run %v: got the warnings %q, want %q", dryRun, got, want)
 		}
 	}
-	if got := m.health(put.GetName()).GetReason(); !strings.Contains(got, want) || want == "" && strings.Contains(got, "differs") {
-		m.t.Fatalf("got the reason %q, want %q", got, want)
+	if got := m.Health(put.GetName()).GetReason(); !strings.Contains(got, want) || want == "" && strings.Contains(got, "differs") {
+		m.T.Fatalf("got the reason %q, want %q", got, want)
 	}
 }
 
 func TestPutNamesAnOutdatedRun(t *testing.T) {
 	const remedy = ": to keep its period, "
 	unserved := func(*member) {}
-	waiting := func(m *member) { m.session("q") }
-	running := func(m *member) { m.leaseNext(m.session("q")) }
-	failed := func(m *member) { m.failWith(m.leaseNext(m.session("q")), "boom") }
+	waiting := func(m *member) { m.Session("q") }
+	running := func(m *member) { m.LeaseNext(m.Session("q")) }
+	failed := func(m *member) { m.FailWith(m.LeaseNext(m.Session("q")), "boom") }
 	newPayload := func(t *pb.NewTask) { t.Payload = []byte("new secret") }
 	for _, tt := range []struct {
 		name   string
@@ -53,11 +54,11 @@ func TestPutNamesAnOutdatedRun(t *testing.T) {
 				template := &pb.NewTask{Queue: "q", Payload: []byte("secret {{nominal_time}} {{nominal_date}}")}
 				put := &pb.PutScheduleRequest{Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: template}
 				m.warnsOfPut(put, "")
-				m.until("a tick", func() bool { return m.health("s").GetLastRun() != nil })
-				m.enqueue(&pb.NewTask{Queue: "q", Kind: "unrelated"})
+				m.Until("a tick", func() bool { return m.Health("s").GetLastRun() != nil })
+				m.Enqueue(&pb.NewTask{Queue: "q", Kind: "unrelated"})
 				tt.state(m)
 				tt.change(template)
-				run := m.health("s").GetLastRun()
+				run := m.Health("s").GetLastRun()
 				values := strings.NewReplacer("ID", run.GetTaskId(), "TICK", run.GetNominalAt().AsTime().Format(time.RFC3339))
 				m.warnsOfPut(put, values.Replace(tt.want))
 			})
@@ -73,16 +74,16 @@ func TestPutNamesAnOutdatedTaskOfAWorkflowOrBatch(t *testing.T) {
 				other := &pb.NewTask{Queue: "q", Payload: []byte("b")}
 				of := func(tasks ...*pb.NewTask) *pb.PutScheduleRequest {
 					if group == "batch" {
-						return &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
+						return &pb.PutScheduleRequest{Name: "s", Spec: rpctest.OnceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
 					}
 					failing.Ref = "failing"
 					other.Ref = "other"
-					return &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Workflow: &pb.ScheduledWorkflow{Tasks: tasks}}
+					return &pb.PutScheduleRequest{Name: "s", Spec: rpctest.OnceADay(), Workflow: &pb.ScheduledWorkflow{Tasks: tasks}}
 				}
 				m.warnsOfPut(of(failing, other), "")
-				m.trigger("s")
-				lease := m.leaseNext(m.session("q"))
-				m.failWith(lease, "boom")
+				m.Trigger("s")
+				lease := m.LeaseNext(m.Session("q"))
+				m.FailWith(lease, "boom")
 				other.Payload = []byte("changed")
 				m.warnsOfPut(of(other, failing), "")
 				failing.Payload = []byte("corrected")
@@ -100,13 +101,13 @@ func TestPutNamesAnOutdatedSecondDeadLetter(t *testing.T) {
 			{Queue: "q", Payload: []byte("b"), MaxAttempts: 1},
 			{Queue: "q", Payload: []byte("keeps the run open")},
 		}
-		put := &pb.PutScheduleRequest{Name: "s", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
+		put := &pb.PutScheduleRequest{Name: "s", Spec: rpctest.OnceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
 		m.warnsOfPut(put, "")
-		m.trigger("s")
-		session := m.session("q")
-		m.failWith(m.leaseNext(session), "boom")
-		second := m.leaseNext(session)
-		m.failWith(second, "boom")
+		m.Trigger("s")
+		session := m.Session("q")
+		m.FailWith(m.LeaseNext(session), "boom")
+		second := m.LeaseNext(session)
+		m.FailWith(second, "boom")
 		tasks[1].Payload = []byte("corrected")
 		m.warnsOfPut(put, "rowlock task retry "+second.GetId()+" --payload")
 	})
@@ -115,26 +116,26 @@ func TestPutNamesAnOutdatedSecondDeadLetter(t *testing.T) {
 func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		pause := func() *pb.PauseScheduleResponse {
-			resp, err := m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "s"})
-			m.check(err)
+			resp, err := m.Schedules().PauseSchedule(m.Ctx(), &pb.PauseScheduleRequest{Name: "s"})
+			m.Check(err)
 			return resp
 		}
-		put := daily("s")
+		put := rpctest.Daily("s")
 		m.warnsOfPut(put, "")
-		m.trigger("s")
-		session := m.session("reports")
-		lease := m.leaseNext(session)
-		m.enqueue(&pb.NewTask{Queue: "reports"})
-		m.failWith(m.leaseNext(session), "unrelated")
+		m.Trigger("s")
+		session := m.Session("reports")
+		lease := m.LeaseNext(session)
+		m.Enqueue(&pb.NewTask{Queue: "reports"})
+		m.FailWith(m.LeaseNext(session), "unrelated")
 		if got := pause(); got.Warning != nil {
 			t.Errorf("during the first attempt: got %v, want no warning", got)
 		}
-		m.failWith(lease, "boom")
+		m.FailWith(lease, "boom")
 		want := "keeps retrying during the pause: to end it, run 'rowlock task cancel " + lease.GetId()
 		if got := pause().GetWarning(); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		m.must(m.schedules().ResumeSchedule(m.ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
+		m.Must(m.Schedules().ResumeSchedule(m.Ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
 		m.warnsOfPut(put, "")
 		put.Paused = true
 		m.warnsOfPut(put, want)
@@ -146,12 +147,12 @@ func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
 		for i := range 101 { // more than a page
 			m.putManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
 		}
-		batch := &pb.ScheduledBatch{Tasks: some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
-		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{Name: "z", Spec: onceADay(), Batch: batch}))
+		batch := &pb.ScheduledBatch{Tasks: rpctest.Some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: "z", Spec: rpctest.OnceADay(), Batch: batch}))
 		for queue, want := range map[string]string{"many": "s009 and 91 more)", "callback": "1 schedule (z)", "unused": ""} {
-			m.delete(m.enqueue(&pb.NewTask{Queue: queue})[0])
-			resp, err := m.queues.DeleteQueue(m.ctx(), &pb.DeleteQueueRequest{Name: queue})
-			m.check(err)
+			m.Delete(m.Enqueue(&pb.NewTask{Queue: queue})[0])
+			resp, err := m.Queues.DeleteQueue(m.Ctx(), &pb.DeleteQueueRequest{Name: queue})
+			m.Check(err)
 			if !strings.Contains(resp.GetWarning(), want) || (resp.Warning == nil) != (want == "") {
 				t.Errorf("%s: got %v, want %q", queue, resp, want)
 			}
@@ -161,7 +162,7 @@ func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
 
 func TestSecondPauseNamesTheEarlierReason(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.schedules().PutSchedule(m.ctx(), daily("s")))
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), rpctest.Daily("s")))
 		for _, c := range []struct{ requestID, reason, want string }{
 			{"first", "", ""},
 			{"first", "", ""}, // A retry does not mistake its own pause for an earlier one.
@@ -170,8 +171,8 @@ func TestSecondPauseNamesTheEarlierReason(t *testing.T) {
 			{"fourth", "maintenance", `it was already paused, with the reason "legal hold"`},
 			{"fifth", "", `it was already paused, with the reason "maintenance"`},
 		} {
-			resp, err := m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "s", RequestId: c.requestID, Reason: c.reason})
-			m.check(err)
+			resp, err := m.Schedules().PauseSchedule(m.Ctx(), &pb.PauseScheduleRequest{Name: "s", RequestId: c.requestID, Reason: c.reason})
+			m.Check(err)
 			if got := resp.GetWarning(); got != c.want {
 				t.Errorf("the %s pause: got the warning %q, want %q", c.requestID, got, c.want)
 			}

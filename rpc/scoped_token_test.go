@@ -6,28 +6,29 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestScopedTokenAtFollower covers the requests that a follower authorizes itself instead of forwarding them.
 func TestScopedTokenAtFollower(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		lead, follower := group[0], group[1]
-		admin := withToken(lead.ctx(), root)
-		token, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
+		admin := rpctest.WithToken(lead.Ctx(), root)
+		token, err := pb.NewAccessServiceClient(lead.Conn).CreateToken(admin, &pb.CreateTokenRequest{
 			Name: "mail", Grants: []*pb.Grant{{Role: "reader", Queues: []string{"mail.*"}}},
 		})
-		lead.check(err)
-		mail := withToken(lead.ctx(), token.GetSecret())
-		if _, err := pb.NewActivityServiceClient(follower.conn).GetActivity(mail, &pb.GetActivityRequest{}); err != nil {
+		lead.Check(err)
+		mail := rpctest.WithToken(lead.Ctx(), token.GetSecret())
+		if _, err := pb.NewActivityServiceClient(follower.Conn).GetActivity(mail, &pb.GetActivityRequest{}); err != nil {
 			t.Errorf("activity: %v", err)
 		}
-		enqueued, err := lead.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing.in"}, {Queue: "mail.out"}}})
-		lead.check(err)
+		enqueued, err := lead.Tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing.in"}, {Queue: "mail.out"}}})
+		lead.Check(err)
 		foreign, own := enqueued.GetResults()[0].GetTaskId(), enqueued.GetResults()[1].GetTaskId()
 		watch := func(ids ...string) ([]*pb.Event, error) {
-			stream, err := pb.NewWatchServiceClient(follower.conn).Watch(mail, &pb.WatchRequest{Ids: ids, After: "oldest"})
+			stream, err := pb.NewWatchServiceClient(follower.Conn).Watch(mail, &pb.WatchRequest{Ids: ids, After: "oldest"})
 			var reply *pb.WatchResponse
 			for err == nil && len(reply.GetEvents()) == 0 {
 				reply, err = stream.Recv()
@@ -43,14 +44,14 @@ func TestScopedTokenAtFollower(t *testing.T) {
 			t.Errorf("watch a foreign task: %v, want PermissionDenied", err)
 		}
 		for id, want := range map[string]codes.Code{own: codes.OK, foreign: codes.PermissionDenied} {
-			if _, err := follower.tasks.GetTask(mail, &pb.GetTaskRequest{Id: id, Stale: true}); status.Code(err) != want {
+			if _, err := follower.Tasks.GetTask(mail, &pb.GetTaskRequest{Id: id, Stale: true}); status.Code(err) != want {
 				t.Errorf("stale read: %v, want %s", err, want)
 			}
 		}
-		if list, err := follower.tasks.ListTasks(mail, &pb.ListTasksRequest{Stale: true}); err != nil || len(list.GetTasks()) != 1 {
+		if list, err := follower.Tasks.ListTasks(mail, &pb.ListTasksRequest{Stale: true}); err != nil || len(list.GetTasks()) != 1 {
 			t.Errorf("stale list: %v, %v", list, err)
 		}
-		if _, err := pb.NewAlertServiceClient(follower.conn).ListAlerts(admin, &pb.ListAlertsRequest{}); err != nil {
+		if _, err := pb.NewAlertServiceClient(follower.Conn).ListAlerts(admin, &pb.ListAlertsRequest{}); err != nil {
 			t.Errorf("alerts: %v", err)
 		}
 	})

@@ -5,25 +5,26 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // failStep records a failed attempt of the step "charge" in place of the given entries, and returns the sleep and the step.
 func (m *member) failStep(l *pb.LeasedTask, attempt uint32, text string, old ...*pb.JournalEntry) []*pb.JournalEntry {
-	m.t.Helper()
+	m.T.Helper()
 	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "charge (retry)", Seconds: 10}
 	for _, e := range old {
 		sleep.Forget = append(sleep.Forget, e.GetNumber())
 	}
-	return m.record(l, sleep, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: text, Attempt: attempt, Run: true})
+	return m.Record(l, sleep, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: text, Attempt: attempt, Run: true})
 }
 
 // TestFailingStepIsVisible fails a step once as a worker before 0.6.0 does, and once with the field attempt.
 func TestFailingStepIsVisible(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id, session := m.enqueue(&pb.NewTask{Queue: "q", MaxAttempts: 1})[0], m.session("q")
-		l := m.leaseNext(session)
+		id, session := m.Enqueue(&pb.NewTask{Queue: "q", MaxAttempts: 1})[0], m.Session("q")
+		l := m.LeaseNext(session)
 		entries := m.failStep(l, 0, "attempt 1 failed: busy")
 		if got := entries[1]; got.GetAttempt() != 1 || got.GetError() != "attempt 1 failed: busy" {
 			t.Errorf("the result of the write has %v", got)
@@ -31,31 +32,31 @@ func TestFailingStepIsVisible(t *testing.T) {
 		m.failStep(l, 2, "gateway says no", entries...)
 		m.suspendAll(l)
 
-		got := m.get(id)
+		got := m.Get(id)
 		if e := got.GetFailingStep(); e.GetStep() != "charge" || e.GetStepAttempt() != 2 || e.GetMessage() != "gateway says no" ||
 			got.GetRetryCount() != 0 || len(got.GetErrors()) != 0 || len(got.GetStepErrors()) != 2 || got.GetStepErrors()[0].GetMessage() != "busy" {
 			t.Errorf("task: %v", got)
 		}
-		m.expectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"gateway says no"`, `"attempt":2`)
-		m.expectCall("GET", "/v1/tasks/"+id+":explain", "",
+		m.ExpectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"gateway says no"`, `"attempt":2`)
+		m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "",
 			id+` is retrying step \"charge\", which has failed 2 times`, "the last error was: gateway says no", `"code":"sleeping"`)
-		m.expectCall("GET", "/v1/queues/q", "", `"failed_attempts_total":"2"`)
-		m.expectCall("GET", "/v1/workers", "", `"failed":"2"`, `"message":"gateway says no"`, `"step":"charge"`)
-		m.until("the metric counts both", func() bool { return m.metric("rowlock_queue_failed_attempts_total") == 2 })
-		m.until("the activity counts both", func() bool { return m.activityTotal().GetFailedAttempts() == 2 })
+		m.ExpectCall("GET", "/v1/queues/q", "", `"failed_attempts_total":"2"`)
+		m.ExpectCall("GET", "/v1/workers", "", `"failed":"2"`, `"message":"gateway says no"`, `"step":"charge"`)
+		m.Until("the metric counts both", func() bool { return m.Metric("rowlock_queue_failed_attempts_total") == 2 })
+		m.Until("the activity counts both", func() bool { return m.activityTotal().GetFailedAttempts() == 2 })
 
-		l = m.leaseNext(session)
-		read, err := m.steps().ReadJournal(m.ctx(), &pb.ReadJournalRequest{TaskId: id, Token: l.GetToken()})
-		m.check(err)
+		l = m.LeaseNext(session)
+		read, err := m.Steps().ReadJournal(m.Ctx(), &pb.ReadJournalRequest{TaskId: id, Token: l.GetToken()})
+		m.Check(err)
 		for _, j := range []*pb.Journal{l.GetJournal(), read.GetJournal()} {
 			if e := j.GetEntries()[1]; e.GetAttempt() != 2 || e.GetError() != "attempt 2 failed: gateway says no" {
 				t.Errorf("a worker of any version must be able to continue the count, but gets %v", e)
 			}
 		}
-		done := stepOf("charge", nil)
+		done := rpctest.StepOf("charge", nil)
 		done.Forget = []uint32{l.GetJournal().GetEntries()[0].GetNumber(), l.GetJournal().GetEntries()[1].GetNumber()}
-		m.record(l, done)
-		if got := m.get(id); got.GetFailingStep() != nil || got.GetAttempt() != 1 {
+		m.Record(l, done)
+		if got := m.Get(id); got.GetFailingStep() != nil || got.GetAttempt() != 1 {
 			t.Errorf("after the step has succeeded: %v", got)
 		}
 	})
@@ -63,19 +64,19 @@ func TestFailingStepIsVisible(t *testing.T) {
 
 func TestExplanationNamesABackoffOnce(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		for _, sleeps := range []bool{false, true} {
-			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-			l := m.leaseNext(session)
+			id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+			l := m.LeaseNext(session)
 			m.failStep(l, 2, "no")
 			want := []string{`^sleeping is retrying step "charge", .*; its next attempt is at .* UTC; the last error was: no$`}
 			if sleeps {
-				m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 60})
+				m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 60})
 				want = []string{`^step_failing is retrying step "charge", [^;]*; the last error was: no$`, `^sleeping .*"charge \(retry\)".*"nap"`}
 			}
 			m.suspendAll(l)
-			explanation, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
-			m.check(err)
+			explanation, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+			m.Check(err)
 			if !slices.EqualFunc(explanation.GetReasons(), want, func(r *pb.Reason, pattern string) bool {
 				hasTime := r.GetUntil() != nil
 				return regexp.MustCompile(pattern).MatchString(r.GetCode()+" "+r.GetMessage()) && hasTime == (r.GetCode() == "sleeping")
@@ -88,62 +89,62 @@ func TestExplanationNamesABackoffOnce(t *testing.T) {
 
 func TestExplanationCountsTheAttemptsOfAFailedStep(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		for lastError, want := range map[string]string{"no": `UTC; step \"charge\" failed 8 times; the last error`, "": "UTC; the last error"} {
-			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-			l := m.leaseNext(session)
+			id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+			l := m.LeaseNext(session)
 			last := &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: lastError, Run: lastError != ""}
 			for _, e := range m.failStep(l, 7, "no") {
 				last.Forget = append(last.Forget, e.GetNumber())
 			}
-			m.record(l, last)
+			m.Record(l, last)
 			failure := &pb.Failure{Message: "no", Permanent: true}
-			m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), Failure: failure}))
-			m.expectCall("GET", "/v1/tasks/"+id+":explain", "", want)
+			m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), Failure: failure}))
+			m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "", want)
 		}
 	})
 }
 
 func TestImportKeepsAFailingStep(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		l := m.leaseNext(m.session("q"))
+		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.LeaseNext(m.Session("q"))
 		m.failStep(l, 7, "no")
 		m.suspendAll(l)
-		exported := m.get(id)
-		m.delete(id)
+		exported := m.Get(id)
+		m.Delete(id)
 		results := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
-		if e := m.get(id).GetFailingStep(); e.GetStepAttempt() != 7 || e.GetMessage() != "no" {
+		if e := m.Get(id).GetFailingStep(); e.GetStepAttempt() != 7 || e.GetMessage() != "no" {
 			t.Errorf("the import %v left the failing step %v", results, e)
 		}
 	})
 }
 
 func TestStepAttemptsBelowTheirLevel(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(task.LevelStepAttempts-1))
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		l := m.leaseNext(m.session("q"))
-		m.expectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, "requires feature level 8")
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelStepAttempts-1))
+		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.LeaseNext(m.Session("q"))
+		m.ExpectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, "requires feature level 8")
 		m.failStep(l, 0, "attempt 1 failed: busy")
-		m.expectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"attempt 1 failed: busy"`)
-		m.expectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", "requires feature level 8")
-		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), UsedSteps: true}))
+		m.ExpectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"attempt 1 failed: busy"`)
+		m.ExpectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", "requires feature level 8")
+		m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), UsedSteps: true}))
 	})
 }
 
 func TestGracefulCancellationRunsOnlyAHandlerThatReportedAStep(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		for usedSteps, want := range map[bool]pb.Task_State{false: pb.Task_cancelled, true: pb.Task_pending} {
-			id := m.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}})[0]
-			m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: m.leaseNext(session).GetToken(), UsedSteps: usedSteps}))
-			m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}, GraceSeconds: 600}))
-			if got := m.get(id).GetState(); got != want {
+			id := m.Enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}})[0]
+			m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: id, Token: m.LeaseNext(session).GetToken(), UsedSteps: usedSteps}))
+			m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{id}, GraceSeconds: 600}))
+			if got := m.Get(id).GetState(); got != want {
 				t.Errorf("with used_steps %v, the task is %v, want %v", usedSteps, got, want)
 			}
 			if usedSteps {
-				m.cancelAll(id)
+				m.CancelAll(id)
 			}
 		}
 	})

@@ -8,17 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func childIn(queue, name string) *pb.JournalWrite {
 	return &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: name, Child: &pb.NewTask{Queue: queue, MaxAttempts: 1}}
-}
-
-func (m *member) failWith(l *pb.LeasedTask, text string) {
-	m.t.Helper()
-	req := &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: text}}
-	m.must(m.workers.Fail(m.ctx(), req))
 }
 
 // outcomes describes entries as "name state value", separated by commas.
@@ -31,11 +26,11 @@ func outcomes(entries []*pb.JournalEntry) string {
 }
 
 func (m *member) listSteps(id string) (entries []*pb.JournalEntry, pages int) {
-	m.t.Helper()
+	m.T.Helper()
 	req := &pb.ListStepsRequest{TaskId: id}
 	for {
-		out, err := m.steps().ListSteps(m.ctx(), req)
-		m.check(err)
+		out, err := m.Steps().ListSteps(m.Ctx(), req)
+		m.Check(err)
 		entries, pages = append(entries, out.GetJournal().GetEntries()...), pages+1
 		if !out.GetJournal().GetMore() {
 			return entries, pages
@@ -46,27 +41,27 @@ func (m *member) listSteps(id string) (entries []*pb.JournalEntry, pages int) {
 
 // hasSteps checks a journal as ListSteps and GetTask return it.
 func (m *member) hasSteps(id, want string) {
-	m.t.Helper()
+	m.T.Helper()
 	listed, _ := m.listSteps(id)
-	for _, got := range []string{outcomes(listed), outcomes(m.get(id).GetJournal().GetEntries())} {
+	for _, got := range []string{outcomes(listed), outcomes(m.Get(id).GetJournal().GetEntries())} {
 		if got != want {
-			m.t.Errorf("journal: %s\nwant:    %s", got, want)
+			m.T.Errorf("journal: %s\nwant:    %s", got, want)
 		}
 	}
 }
 
 func TestHistoryShowsChildrenThatOutlivedTheirParent(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		l := m.leaseNext(m.session("q"))
-		entries := m.record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
+		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.LeaseNext(m.Session("q"))
+		entries := m.Record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
 			childIn("c", "deleted"), childIn("c", "live"))
-		m.completeWith(l, nil)
-		worker := m.session("c")
-		m.completeWith(m.leaseNext(worker), []byte("result"))
-		m.failWith(m.leaseNext(worker), "broken")
-		m.cancelAll(entries[2].GetChildId())
-		m.delete(entries[3].GetChildId())
+		m.CompleteWith(l, nil)
+		worker := m.Session("c")
+		m.CompleteWith(m.LeaseNext(worker), []byte("result"))
+		m.FailWith(m.LeaseNext(worker), "broken")
+		m.CancelAll(entries[2].GetChildId())
+		m.Delete(entries[3].GetChildId())
 		m.hasSteps(id, "done done result, dead failed broken, cancelled cancelled, "+
 			"deleted failed the task is no longer live, and its outcome is unknown, live pending")
 	})
@@ -74,41 +69,41 @@ func TestHistoryShowsChildrenThatOutlivedTheirParent(t *testing.T) {
 
 func TestHistoryShowsChildrenThatWereCancelledWithTheirParent(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		l := m.leaseNext(m.session("q"))
+		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.LeaseNext(m.Session("q"))
 		const children = 1001 // more than one page can look up
 		for _, part := range [][2]int{{0, 1000}, {1000, children}} {
 			var writes []*pb.JournalWrite
 			for i := part[0]; i < part[1]; i++ {
 				writes = append(writes, childIn("c", fmt.Sprint(i)))
 			}
-			m.record(l, writes...)
+			m.Record(l, writes...)
 		}
 		m.suspendAll(l)
-		m.cancelAll(id)
-		m.until("the children are cancelled", func() bool {
-			out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "c"})
+		m.CancelAll(id)
+		m.Until("the children are cancelled", func() bool {
+			out, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "c"})
 			return err == nil && out.GetQueue().GetPending() == 0
 		})
 		entries, pages := m.listSteps(id)
 		if n := strings.Count(outcomes(entries), "cancelled"); n != children || len(entries) != children || pages != 2 {
 			t.Errorf("%d of %d entries in %d pages are cancelled", n, len(entries), pages)
 		}
-		if e := m.get(id).GetJournal().GetEntries()[0]; e.GetState() != pb.JournalEntry_cancelled || e.GetFinishedAt() == nil {
+		if e := m.Get(id).GetJournal().GetEntries()[0]; e.GetState() != pb.JournalEntry_cancelled || e.GetFinishedAt() == nil {
 			t.Errorf("first entry of the task: %v", e)
 		}
 	})
 }
 
 func TestListStepsReadsAFinishedTaskOnce(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t)
-		id := m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 1<<20)})[0]
-		l := m.leaseNext(m.session("q"))
-		m.record(l, stepOf("a", nil))
-		m.completeWith(l, nil)
+		id := m.Enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 1<<20)})[0]
+		l := m.LeaseNext(m.Session("q"))
+		m.Record(l, rpctest.StepOf("a", nil))
+		m.CompleteWith(l, nil)
 		least := uint64(math.MaxUint64) // other goroutines can only add to a sample
-		m.until("a request copies the payload only once", func() bool {
+		m.Until("a request copies the payload only once", func() bool {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			m.listSteps(id)
@@ -122,44 +117,44 @@ func TestListStepsReadsAFinishedTaskOnce(t *testing.T) {
 // exportFamily returns a suspended parent and its two pending children, exported from a separate cluster.
 func exportFamily(t *testing.T) []*pb.Task {
 	from := start(t, idsFromOne)
-	from.enqueue(&pb.NewTask{Queue: "q"})
-	l := from.leaseNext(from.session("q"))
-	from.record(l, childIn("good", "good"), childIn("bad", "bad"))
+	from.Enqueue(&pb.NewTask{Queue: "q"})
+	l := from.LeaseNext(from.Session("q"))
+	from.Record(l, childIn("good", "good"), childIn("bad", "bad"))
 	from.suspendAll(l)
-	list, err := from.tasks.ListTasks(from.ctx(), &pb.ListTasksRequest{Where: "priority == 5"})
-	from.check(err)
+	list, err := from.Tasks.ListTasks(from.Ctx(), &pb.ListTasksRequest{Where: "priority == 5"})
+	from.Check(err)
 	return list.GetTasks()
 }
 
 // TestImportOfChildrenInAnyOrder imports each task in a separate request, into clusters in which some of the IDs are taken.
 func TestImportOfChildrenInAnyOrder(t *testing.T) {
 	var family []*pb.Task
-	simulateAlone(t, func(t *testing.T) { family = exportFamily(t) })
+	rpctest.SimulateAlone(t, func(t *testing.T) { family = exportFamily(t) })
 	// Lower case imports the parent, the good child or the bad child. Upper case runs it. x enqueues an unrelated task.
 	for _, test := range []struct{ taken, events string }{
 		{"", "pPxgGbB"}, {"", "gGbBp"}, {"p", "pPgbBG"}, {"p", "gbpPGB"}, {"p", "gGbBp"}, {"gb", "pPbBgG"}, {"pgb", "gGpPbB"},
 	} {
 		t.Run(test.taken+"/"+test.events, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				m := start(t, idsFromOne)
 				time.Sleep(time.Second) // an import recognizes a task by its ID and the time of its creation
 				if test.taken != "" {
-					for i, id := range m.enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}) {
+					for i, id := range m.Enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}) {
 						if !strings.Contains(test.taken, "pgb"[i:i+1]) {
-							m.delete(id)
+							m.Delete(id)
 						}
 					}
 				}
 				for _, event := range test.events {
 					switch event {
 					case 'x':
-						m.enqueue(&pb.NewTask{Queue: "other"})
+						m.Enqueue(&pb.NewTask{Queue: "other"})
 					case 'P':
-						m.suspendAll(m.leaseNext(m.session("q")))
+						m.suspendAll(m.LeaseNext(m.Session("q")))
 					case 'G':
-						m.completeWith(m.leaseNext(m.session("good")), []byte("result"))
+						m.CompleteWith(m.LeaseNext(m.Session("good")), []byte("result"))
 					case 'B':
-						m.failWith(m.leaseNext(m.session("bad")), "broken")
+						m.FailWith(m.LeaseNext(m.Session("bad")), "broken")
 					default:
 						line := family[strings.IndexRune("pgb", event)]
 						r := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{line}})[0]
@@ -168,7 +163,7 @@ func TestImportOfChildrenInAnyOrder(t *testing.T) {
 						}
 					}
 				}
-				if got := outcomes(m.leaseNext(m.session("q")).GetJournal().GetEntries()); got != "good done result, bad failed broken" {
+				if got := outcomes(m.LeaseNext(m.Session("q")).GetJournal().GetEntries()); got != "good done result, bad failed broken" {
 					t.Errorf("journal: %s", got)
 				}
 			})
@@ -179,8 +174,8 @@ func TestImportOfChildrenInAnyOrder(t *testing.T) {
 func TestExplainAChildThatIsNotImportedYet(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		id := m.importTasks(&pb.ImportTasksRequest{Tasks: exportFamily(t)[:1]})[0].GetId()
-		m.suspendAll(m.leaseNext(m.session("q")))
-		if _, text := m.call("GET", "/v1/tasks/"+id+":explain", ""); !strings.Contains(text, "which fails unless it is imported by") {
+		m.suspendAll(m.LeaseNext(m.Session("q")))
+		if _, text := m.Call("GET", "/v1/tasks/"+id+":explain", ""); !strings.Contains(text, "which fails unless it is imported by") {
 			t.Errorf("explanation: %s", text)
 		}
 	})

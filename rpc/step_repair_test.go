@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -17,10 +18,10 @@ func hourSleep(name string) *pb.JournalWrite {
 
 // backOff fails an attempt of the step "charge", and suspends the task for an hour, together with any other waits.
 func (m *member) backOff(l *pb.LeasedTask, attempt uint32, waits ...*pb.JournalWrite) {
-	m.t.Helper()
+	m.T.Helper()
 	backoff := hourSleep("charge (retry)")
 	backoff.Backoff, backoff.Forget = new(true), chargeEntries(l)
-	m.record(l, append(waits, backoff, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: "503", Attempt: attempt, Run: true})...)
+	m.Record(l, append(waits, backoff, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: "503", Attempt: attempt, Run: true})...)
 	m.suspendAll(l)
 }
 
@@ -34,45 +35,39 @@ func chargeEntries(l *pb.LeasedTask) (numbers []uint32) {
 	return numbers
 }
 
-func (m *member) leaseNew(session uint64) *pb.LeasedTask {
-	m.t.Helper()
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	return m.leaseNext(session)
-}
-
 func (m *member) retryFailed(canary *pb.Canary) (id string, matched uint64) {
-	m.t.Helper()
-	count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, FailedOnly: true})
-	m.check(err)
+	m.T.Helper()
+	count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, FailedOnly: true})
+	m.Check(err)
 	start := &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: count.GetSelection(), Canary: canary}
-	out, err := m.operations().StartOperation(m.ctx(), start)
-	m.check(err)
+	out, err := m.Operations().StartOperation(m.Ctx(), start)
+	m.Check(err)
 	return out.GetOperation().GetId(), count.GetMatched()
 }
 
 func TestBulkRetryRunsOnlyStepsInBackoff(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		var retrying []string
 		for _, waits := range [][]*pb.JournalWrite{nil, {hourSleep("trial")}, {{Kind: pb.JournalEntry_signal, Name: "approval"}}} {
-			l := m.leaseNew(session)
+			l := m.LeaseNew(session)
 			m.backOff(l, 1, waits...)
 			retrying = append(retrying, l.GetId())
 		}
 		for _, wait := range []*pb.JournalWrite{hourSleep("trial"), {Kind: pb.JournalEntry_signal, Name: "approval"}} {
-			l := m.leaseNew(session)
-			m.record(l, wait)
+			l := m.LeaseNew(session)
+			m.Record(l, wait)
 			m.suspendAll(l)
 		}
-		m.enqueue(&pb.NewTask{Queue: "q", DependsOn: retrying[:1]}, &pb.NewTask{Queue: "q", DelaySeconds: 3600})
-		if got := m.all(&pb.ListTasksRequest{Where: `failing_step == "charge"`}); !slices.Equal(got, retrying) {
+		m.Enqueue(&pb.NewTask{Queue: "q", DependsOn: retrying[:1]}, &pb.NewTask{Queue: "q", DelaySeconds: 3600})
+		if got := m.ListAll(&pb.ListTasksRequest{Where: `failing_step == "charge"`}); !slices.Equal(got, retrying) {
 			t.Errorf("the filter selects %v, want %v", got, retrying)
 		}
-		if got := m.get(retrying[2]); got.GetStepRetryAt() == nil {
+		if got := m.Get(retrying[2]); got.GetStepRetryAt() == nil {
 			t.Errorf("got %v, want the time of the step's retry", got)
 		}
 		blocked := &pb.Selection{States: []pb.Task_State{pb.Task_blocked}}
-		count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: blocked})
+		count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: blocked})
 		if err != nil || count.GetMatched() != 1 {
 			t.Errorf("blocked tasks to retry: got %v (%v), want 1", count, err)
 		}
@@ -81,7 +76,7 @@ func TestBulkRetryRunsOnlyStepsInBackoff(t *testing.T) {
 		if op := m.ended(id); matched != 3 || op.GetChanged() != 3 || op.GetMatched() != 3 {
 			t.Errorf("counted %d tasks and got %v, want 3 changed tasks", matched, op)
 		}
-		if got := m.all(&pb.ListTasksRequest{States: []pb.Task_State{pb.Task_pending}}); !slices.Equal(got, retrying) {
+		if got := m.ListAll(&pb.ListTasksRequest{States: []pb.Task_State{pb.Task_pending}}); !slices.Equal(got, retrying) {
 			t.Errorf("pending tasks: got %v, want %v", got, retrying)
 		}
 		m.hasSteps(retrying[1], "trial pending, charge (retry) done, charge failed 503")
@@ -90,7 +85,7 @@ func TestBulkRetryRunsOnlyStepsInBackoff(t *testing.T) {
 
 func TestCorrectionRunsAStepInBackoff(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		l := m.leaseNew(m.session("q"))
+		l := m.LeaseNew(m.Session("q"))
 		m.backOff(l, 1)
 		m.correctPayload("", l.GetId())
 		m.hasSteps(l.GetId(), "charge (retry) done, charge failed 503")
@@ -99,9 +94,9 @@ func TestCorrectionRunsAStepInBackoff(t *testing.T) {
 
 func TestCanaryJudgesSteps(t *testing.T) {
 	succeed := func(m *member, l *pb.LeasedTask) {
-		done := stepOf("charge", nil)
+		done := rpctest.StepOf("charge", nil)
 		done.Forget = chargeEntries(l)
-		m.record(l, done, hourSleep("trial"))
+		m.Record(l, done, hourSleep("trial"))
 		m.suspendAll(l)
 	}
 	for name, test := range map[string]struct {
@@ -111,21 +106,21 @@ func TestCanaryJudgesSteps(t *testing.T) {
 		"the step fails again":                  {func(m *member, l *pb.LeasedTask) { m.backOff(l, 2) }, "stopped 1"},
 		"the step succeeds and the task sleeps": {succeed, "done 4"},
 		"the handler completes after the step's last failure": {func(m *member, l *pb.LeasedTask) {
-			m.record(l, &pb.JournalWrite{
+			m.Record(l, &pb.JournalWrite{
 				Kind: pb.JournalEntry_step, Name: "charge", Error: "503", Run: true, Reopen: pb.JournalWrite_by_operator, Forget: chargeEntries(l),
 			})
-			m.completeWith(l, nil)
+			m.CompleteWith(l, nil)
 		}, "stopped 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulateMember(t, func(t *testing.T, m *member) {
-				session := m.session("q")
+				session := m.Session("q")
 				for range 4 {
-					m.backOff(m.leaseNew(session), 1)
+					m.backOff(m.LeaseNew(session), 1)
 				}
 				id, _ := m.retryFailed(&pb.Canary{})
-				if test.run(m, m.leaseNext(session)); strings.HasPrefix(test.want, "done") {
-					test.run(m, m.leaseNext(session))
+				if test.run(m, m.LeaseNext(session)); strings.HasPrefix(test.want, "done") {
+					test.run(m, m.LeaseNext(session))
 				}
 				if op := m.ended(id); fmt.Sprint(op.GetState(), " ", op.GetChanged()) != test.want {
 					t.Errorf("got %v, want %s", op, test.want)
@@ -137,14 +132,14 @@ func TestCanaryJudgesSteps(t *testing.T) {
 
 func TestMarksOfEntriesSurviveAnImport(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		l := m.leaseNew(m.session("q"))
+		l := m.LeaseNew(m.Session("q"))
 		id, plain := l.GetId(), hourSleep("own (retry)")
 		plain.Backoff = new(false)
-		m.expectWrite(l, `"kind":"sleep","name":"nap","seconds":1,"backoff":true`, "backoff applies only to a sleep named")
+		m.ExpectWrite(l, `"kind":"sleep","name":"nap","seconds":1,"backoff":true`, "backoff applies only to a sleep named")
 		m.backOff(l, 1, plain, hourSleep("unmarked (retry)"))
-		m.must(m.steps().CompleteStep(m.ctx(), &pb.CompleteStepRequest{TaskId: id, Name: "charge"}))
-		exported := m.get(id)
-		m.delete(id)
+		m.Must(m.Steps().CompleteStep(m.Ctx(), &pb.CompleteStepRequest{TaskId: id, Name: "charge"}))
+		exported := m.Get(id)
+		m.Delete(id)
 		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
 		got, _ := m.listSteps(id)
 		if len(got) != 3 || got[0].Backoff == nil || got[0].GetBackoff() || !got[1].GetBackoff() || !got[2].GetSupplied() {
@@ -155,51 +150,51 @@ func TestMarksOfEntriesSurviveAnImport(t *testing.T) {
 
 func TestSaveNumberSurvivesAnImportAndARetry(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		l := m.leaseNew(session)
+		session := m.Session("q")
+		l := m.LeaseNew(session)
 		id := l.GetId()
 		expect := func(when string, entries []*pb.JournalEntry) {
 			if len(entries) == 0 || entries[0].GetSaveNumber() != 7 || len(entries[0].GetValue()) != 400 {
 				t.Fatalf("after %s: got %v, want a checkpoint with its value and the save number 7", when, entries)
 			}
 		}
-		m.expectWrite(l, `"kind":"step","name":"a","save_number":1`, "save_number applies only to a checkpoint")
+		m.ExpectWrite(l, `"kind":"step","name":"a","save_number":1`, "save_number applies only to a checkpoint")
 		save := &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "status", Value: make([]byte, 400), SaveNumber: 7}
-		m.record(l, save, stepOf("mail", nil))
+		m.Record(l, save, rpctest.StepOf("mail", nil))
 		m.backOff(l, 1)
-		exported := m.get(id)
-		m.delete(id)
+		exported := m.Get(id)
+		m.Delete(id)
 		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
-		l = m.leaseNext(session)
+		l = m.LeaseNext(session)
 		expect("an import", l.GetJournal().GetEntries())
-		m.completeWith(l, nil)
-		m.must(m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: l.GetId(), Name: "mail"}))
-		expect("a retry of the finished task", m.leaseNext(session).GetJournal().GetEntries())
+		m.CompleteWith(l, nil)
+		m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: l.GetId(), Name: "mail"}))
+		expect("a retry of the finished task", m.LeaseNext(session).GetJournal().GetEntries())
 	})
 }
 
 func TestCompleteStepOverHTTP(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		l := m.leaseNew(session)
+		session := m.Session("q")
+		l := m.LeaseNew(session)
 		path, body := "/v1/tasks/"+l.GetId()+":complete-step", `{"name":"charge","result_json":{"n":9007199254740993},"request_id":"%s"}`
-		m.expectCall("POST", path, fmt.Sprintf(body, "early"), "wrong_state", "is running")
+		m.ExpectCall("POST", path, fmt.Sprintf(body, "early"), "wrong_state", "is running")
 		m.backOff(l, 3)
-		m.expectCall("POST", path, `{"name":"chrage"}`, "no_such_step")
-		m.expectCall("POST", path, fmt.Sprintf(body, "a"), `"state":"pending"`)
-		m.expectCall("POST", path, fmt.Sprintf(body, "a"), `"state":"pending"`, `"replayed":true`)
-		m.expectCall("POST", path, fmt.Sprintf(body, "b"), "step_not_failing")
+		m.ExpectCall("POST", path, `{"name":"chrage"}`, "no_such_step")
+		m.ExpectCall("POST", path, fmt.Sprintf(body, "a"), `"state":"pending"`)
+		m.ExpectCall("POST", path, fmt.Sprintf(body, "a"), `"state":"pending"`, `"replayed":true`)
+		m.ExpectCall("POST", path, fmt.Sprintf(body, "b"), "step_not_failing")
 
-		l = m.leaseNext(session)
+		l = m.LeaseNext(session)
 		if got, want := outcomes(l.GetJournal().GetEntries()), `charge done {"n":9007199254740993}`; got != want {
 			t.Errorf("the worker gets %s, want %s", got, want)
 		}
-		m.completeWith(l, nil)
-		m.expectCall("POST", path, fmt.Sprintf(body, "c"), "wrong_state", "completed")
-		m.expectCall("POST", "/v1/tasks/ZZZZZZZZZZZZ:complete-step", `{"name":""}`, "invalid")
+		m.CompleteWith(l, nil)
+		m.ExpectCall("POST", path, fmt.Sprintf(body, "c"), "wrong_state", "completed")
+		m.ExpectCall("POST", "/v1/tasks/ZZZZZZZZZZZZ:complete-step", `{"name":""}`, "invalid")
 
-		audit, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{Action: "complete step"})
-		m.check(err)
+		audit, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{Action: "complete step"})
+		m.Check(err)
 		changes := slices.DeleteFunc(audit.GetRecords(), func(r *pb.AuditRecord) bool { return r.GetChanged() == 0 })
 		if want := "task " + l.GetId() + ", charge, from queue q"; len(changes) != 1 || changes[0].GetTarget() != want {
 			t.Errorf("audit records: got %v, want one for %q", changes, want)
@@ -209,49 +204,49 @@ func TestCompleteStepOverHTTP(t *testing.T) {
 
 func TestSuppliedResultCountsTowardAQuota(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		l := m.leaseNew(m.session("q"))
+		l := m.LeaseNew(m.Session("q"))
 		m.backOff(l, 1)
 		m.setQuota("q", &pb.QuotaLimits{PayloadBytes: 64 << 10})
 		req := &pb.CompleteStepRequest{TaskId: l.GetId(), Name: "charge", Result: make([]byte, 1<<20)}
-		if _, err := m.steps().CompleteStep(m.ctx(), req); err == nil || !strings.Contains(err.Error(), "quota") {
+		if _, err := m.Steps().CompleteStep(m.Ctx(), req); err == nil || !strings.Contains(err.Error(), "quota") {
 			t.Errorf("a result above the quota: got %v, want a refusal", err)
 		}
 		m.setQuota("q", &pb.QuotaLimits{PayloadBytes: 2 << 20})
-		m.must(m.steps().CompleteStep(m.ctx(), req))
+		m.Must(m.Steps().CompleteStep(m.Ctx(), req))
 	})
 }
 
 func TestExplanationNamesMissedSteps(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		l := m.leaseNew(session)
+		session := m.Session("q")
+		l := m.LeaseNew(session)
 		var names []string
 		for i := range 12 {
 			names = append(names, fmt.Sprint("s", i))
-			m.record(l, stepOf(names[i], nil))
+			m.Record(l, rpctest.StepOf(names[i], nil))
 		}
-		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 5})
-		m.must(m.steps().Suspend(m.ctx(), &pb.SuspendRequest{TaskId: l.GetId(), Token: l.GetToken(), MissedSteps: names}))
+		m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 5})
+		m.Must(m.Steps().Suspend(m.Ctx(), &pb.SuspendRequest{TaskId: l.GetId(), Token: l.GetToken(), MissedSteps: names}))
 		explain := "/v1/tasks/" + l.GetId() + ":explain"
-		m.expectCall("GET", explain, "", `"code":"missed_steps"`, `: \"s0\", \"s1\",`, `\"s9\";`)
+		m.ExpectCall("GET", explain, "", `"code":"missed_steps"`, `: \"s0\", \"s1\",`, `\"s9\";`)
 
 		time.Sleep(5 * time.Second)
-		l = m.leaseNext(session)
-		m.exchange(&pb.ExchangeRequest{SessionId: session, Outcomes: []*pb.Outcome{{
+		l = m.LeaseNext(session)
+		m.Exchange(&pb.ExchangeRequest{SessionId: session, Outcomes: []*pb.Outcome{{
 			TaskId: l.GetId(), Token: l.GetToken(), Result: &pb.Outcome_Completed{}, MissedSteps: []string{strings.Repeat("x", 1000), "s11"},
 		}}})
-		m.expectCall("GET", explain, "", `"code":"finished"`, `completed: \"s11\";`, `"missed_steps":["s11"]`)
+		m.ExpectCall("GET", explain, "", `"code":"finished"`, `completed: \"s11\";`, `"missed_steps":["s11"]`)
 	})
 }
 
 func TestMissedStepIsNotFailing(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		l := m.leaseNew(session)
+		session := m.Session("q")
+		l := m.LeaseNew(session)
 		id := l.GetId()
 		expect := func(when, where string, want ...string) {
 			t.Helper()
-			if got := m.all(&pb.ListTasksRequest{Where: where}); !slices.Equal(got, want) {
+			if got := m.ListAll(&pb.ListTasksRequest{Where: where}); !slices.Equal(got, want) {
 				t.Errorf("%s, %s selects %v, want %v", when, where, got, want)
 			}
 		}
@@ -259,17 +254,17 @@ func TestMissedStepIsNotFailing(t *testing.T) {
 		expect("before the rollback", `missed_steps != []`)
 
 		m.retryOne(id)
-		l = m.leaseNext(session)
-		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 5})
-		m.must(m.steps().Suspend(m.ctx(), &pb.SuspendRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
+		l = m.LeaseNext(session)
+		m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 5})
+		m.Must(m.Steps().Suspend(m.Ctx(), &pb.SuspendRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
 		expect("after the rollback", `failing_step != ""`)
 		expect("after the rollback", `missed_steps != []`, id)
-		m.expectCall("GET", "/v1/tasks/"+id+":explain", "", "Task "+id+" is waiting for sleep")
+		m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "", "Task "+id+" is waiting for sleep")
 
 		time.Sleep(5 * time.Second)
-		l = m.leaseNext(session)
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
-		got := m.all(&pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Where: `"charge" in missed_steps`})
+		l = m.LeaseNext(session)
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
+		got := m.ListAll(&pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Where: `"charge" in missed_steps`})
 		if !slices.Equal(got, []string{id}) {
 			t.Errorf("completed tasks that missed the step: got %v, want %s", got, id)
 		}
@@ -278,31 +273,31 @@ func TestMissedStepIsNotFailing(t *testing.T) {
 
 func TestExplanationSaysWhyAWorkerPostponedATask(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		l := m.leaseNew(session)
+		session := m.Session("q")
+		l := m.LeaseNew(session)
 		path := "/v1/tasks/" + l.GetId()
-		m.expectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1,"unreached":"mail has no argument to"}`, l.GetToken()))
-		m.expectCall("GET", path+":explain", "", `"code":"delayed"`, "without using an attempt, because mail has no argument to.")
+		m.ExpectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1,"unreached":"mail has no argument to"}`, l.GetToken()))
+		m.ExpectCall("GET", path+":explain", "", `"code":"delayed"`, "without using an attempt, because mail has no argument to.")
 
 		time.Sleep(time.Second)
-		m.expectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1}`, m.leaseNext(session).GetToken()))
-		m.expectCall("GET", path+":explain", "", ` UTC."`)
+		m.ExpectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1}`, m.LeaseNext(session).GetToken()))
+		m.ExpectCall("GET", path+":explain", "", ` UTC."`)
 	})
 }
 
 func TestFinishedTaskServesItsLastCheckpoint(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		l := m.leaseNew(m.session("q"))
+		l := m.LeaseNew(m.Session("q"))
 		for page := range 2 { // beyond 64 KiB, a journal has no inline values
 			var steps []*pb.JournalWrite
 			for i := range 750 {
-				steps = append(steps, stepOf(fmt.Sprint("document/", page, "/", i), []byte("1")))
+				steps = append(steps, rpctest.StepOf(fmt.Sprint("document/", page, "/", i), []byte("1")))
 			}
-			m.record(l, steps...)
+			m.Record(l, steps...)
 		}
-		m.saveCheckpoint(l, "status", []byte("done"))
-		m.completeWith(l, nil)
-		out, err := pb.NewWatchServiceClient(m.conn).WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: l.GetId(), Checkpoint: "status"})
+		m.SaveCheckpoint(l, "status", []byte("done"))
+		m.CompleteWith(l, nil)
+		out, err := pb.NewWatchServiceClient(m.Conn).WaitTask(m.Ctx(), &pb.WaitTaskRequest{Id: l.GetId(), Checkpoint: "status"})
 		if err != nil || string(out.GetCheckpoint().GetValue()) != "done" {
 			t.Errorf("got %v (%v), want the value", out.GetCheckpoint(), err)
 		}
@@ -311,21 +306,21 @@ func TestFinishedTaskServesItsLastCheckpoint(t *testing.T) {
 
 // TestStepRepairsBelowTheirLevel checks that a new worker's fields are ignored, and that an operator learns what to do.
 func TestStepRepairsBelowTheirLevel(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(task.LevelStepRepairs-1))
-		session := m.session("q")
-		l, plain := m.leaseNew(session), hourSleep("own (retry)")
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelStepRepairs-1))
+		session := m.Session("q")
+		l, plain := m.LeaseNew(session), hourSleep("own (retry)")
 		plain.Backoff = new(false)
 		m.backOff(l, 1, plain)
-		m.expectCall("POST", "/v1/tasks/"+l.GetId()+":complete-step", `{"name":"charge"}`, "requires feature level 9")
+		m.ExpectCall("POST", "/v1/tasks/"+l.GetId()+":complete-step", `{"name":"charge"}`, "requires feature level 9")
 		if id, matched := m.retryFailed(nil); matched != 0 || m.ended(id).GetMatched() != 0 {
 			t.Errorf("a bulk retry matched %d tasks, want none", matched)
 		}
-		l = m.leaseNew(session)
-		got := m.record(l, stepOf("a", nil), &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "status", SaveNumber: 2})
+		l = m.LeaseNew(session)
+		got := m.Record(l, rpctest.StepOf("a", nil), &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "status", SaveNumber: 2})
 		if got[1].SaveNumber != nil {
 			t.Errorf("got %v, want a checkpoint without a save number", got[1])
 		}
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), MissedSteps: []string{"a"}}))
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), MissedSteps: []string{"a"}}))
 	})
 }

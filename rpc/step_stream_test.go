@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -27,15 +28,15 @@ func streamOf(l *pb.LeasedTask, run, after uint32, chunks ...string) *pb.StreamW
 
 // stream sends a write, and checks the number of stored chunks, or the reason for its refusal.
 func (m *member) stream(w *pb.StreamWrite, want any) {
-	m.t.Helper()
-	out, err := m.steps().WriteStream(m.ctx(), &pb.WriteStreamRequest{Writes: []*pb.StreamWrite{w}})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Steps().WriteStream(m.Ctx(), &pb.WriteStreamRequest{Writes: []*pb.StreamWrite{w}})
+	m.Check(err)
 	var got any = int(out.GetResults()[0].GetStored())
 	if refusal := out.GetResults()[0].GetError(); refusal != nil {
 		got = refusal.GetReason()
 	}
 	if got != want {
-		m.t.Errorf("got %v, want %v", out, want)
+		m.T.Errorf("got %v, want %v", out, want)
 	}
 }
 
@@ -47,7 +48,7 @@ type streamReader struct {
 
 // readStream returns a reader whose first response is want.
 func (m *member) readStream(id, want string) *streamReader {
-	m.t.Helper()
+	m.T.Helper()
 	r := &streamReader{member: m, id: id}
 	r.expect(want)
 	return r
@@ -55,7 +56,7 @@ func (m *member) readStream(id, want string) *streamReader {
 
 // next describes the next events, or returns the reason of the error.
 func (r *streamReader) next(seconds float64) string {
-	out, err := r.steps().ReadStream(r.ctx(), &pb.ReadStreamRequest{TaskId: r.id, Step: "answer", After: r.after, WaitSeconds: seconds})
+	out, err := r.Steps().ReadStream(r.Ctx(), &pb.ReadStreamRequest{TaskId: r.id, Step: "answer", After: r.after, WaitSeconds: seconds})
 	if err != nil {
 		return fault.Reason(status.Convert(err))
 	}
@@ -72,44 +73,44 @@ func (r *streamReader) next(seconds float64) string {
 }
 
 func (r *streamReader) expect(want string) {
-	r.t.Helper()
+	r.T.Helper()
 	if got := r.next(0.01); got != want {
-		r.t.Errorf("got %.100q, want %.100q", got, want)
+		r.T.Errorf("got %.100q, want %.100q", got, want)
 	}
 }
 
 // wokenBy checks that a change ends a wait at the leader with the wanted events. A wait that times out has none.
 func (r *streamReader) wokenBy(lead *member, change func(), want string) {
-	r.t.Helper()
+	r.T.Helper()
 	got := make(chan string, 1)
 	go func() { got <- r.next(20) }()
-	lead.until("it waits", func() bool { return lead.metric("rowlock_task_waiters") == 1 })
+	lead.Until("it waits", func() bool { return lead.Metric("rowlock_task_waiters") == 1 })
 	change()
 	if got := <-got; got != want {
-		r.t.Errorf("got %q, want %q", got, want)
+		r.T.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func (m *member) releaseLease(l *pb.LeasedTask) {
-	m.t.Helper()
-	m.must(m.workers.Release(m.ctx(), &pb.ReleaseRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+	m.T.Helper()
+	m.Must(m.Workers.Release(m.Ctx(), &pb.ReleaseRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 }
 
 // forgetStep saves a checkpoint that forgets a step, and starts a new iteration of its name.
 func (m *member) forgetStep(l *pb.LeasedTask, e *pb.JournalEntry) {
-	m.t.Helper()
-	m.record(l, &pb.JournalWrite{
+	m.T.Helper()
+	m.Record(l, &pb.JournalWrite{
 		Kind: pb.JournalEntry_checkpoint, Name: "turn", Value: fmt.Append(nil, e.GetNumber()), Forget: []uint32{e.GetNumber()}, ForgetPrefix: "ans",
 	})
 }
 
 func TestStreamSurvivesLeadersAndLeases(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 3)
 		lead := group[0]
-		id, session := lead.enqueue(some(1, "q")...)[0], lead.session("q")
+		id, session := lead.Enqueue(rpctest.Some(1, "q")...)[0], lead.Session("q")
 		r := group[1].readStream(id, "")
-		l := lead.leaseNext(session)
+		l := lead.LeaseNext(session)
 		r.wokenBy(lead, func() { group[2].stream(streamOf(l, 1, 0, "a", "b"), 2) }, "a b")
 		lead.stream(streamOf(l, 1, 1, "b", "c"), 3)
 		lead.stream(streamOf(l, 1, 4, "after a gap"), 3)
@@ -134,68 +135,68 @@ func TestStreamSurvivesLeadersAndLeases(t *testing.T) {
 		lead.stream(streamOf(l, 1, 4, "of the earlier run"), "stale_token")
 		r.wokenBy(lead, func() { lead.releaseLease(l) }, "[restart]")
 		lead.readStream(id, "")
-		again := lead.leaseNext(session)
+		again := lead.LeaseNext(session)
 		lead.stream(streamOf(l, 2, 1, "of a stale worker"), "stale_token")
 		lead.stream(streamOf(again, 1, 0, "f"), 1)
 		r.expect("f")
-		r.wokenBy(lead, func() { lead.record(again, stepOf("answer", []byte("!"))) }, "[result!]")
+		r.wokenBy(lead, func() { lead.Record(again, rpctest.StepOf("answer", []byte("!"))) }, "[result!]")
 		lead.readStream(id, "[result!]")
 
 		lead.releaseLease(again)
-		lead.must(lead.steps().RetryFromStep(lead.ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "answer"}))
+		lead.Must(lead.Steps().RetryFromStep(lead.Ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "answer"}))
 		r.expect("[restart]")
-		lead.stream(streamOf(lead.leaseNext(session), 1, 0, "g"), 1)
+		lead.stream(streamOf(lead.LeaseNext(session), 1, 0, "g"), 1)
 		r.expect("g")
 	})
 }
 
 func TestStreamEndsWithoutResult(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
+		session := m.Session("q")
 		for want, end := range map[string]func(*pb.LeasedTask){
 			"step_failed": func(l *pb.LeasedTask) { m.following(l, failureOf("answer", pb.JournalWrite_by_operator)) },
-			"task_ended":  func(l *pb.LeasedTask) { m.completeWith(l, nil) },
+			"task_ended":  func(l *pb.LeasedTask) { m.CompleteWith(l, nil) },
 			"step_cancelled": func(l *pb.LeasedTask) {
-				m.expectCall("POST", "/v1/tasks:cancel", fmt.Sprintf(`{"ids":[%q],"grace_seconds":600}`, l.GetId()), l.GetId())
-				m.expectWrite(l, `"kind":"step","name":"answer","interrupt":true,"stopped":true`, "cancelled")
+				m.ExpectCall("POST", "/v1/tasks:cancel", fmt.Sprintf(`{"ids":[%q],"grace_seconds":600}`, l.GetId()), l.GetId())
+				m.ExpectWrite(l, `"kind":"step","name":"answer","interrupt":true,"stopped":true`, "cancelled")
 			},
-			"step_forgotten": func(l *pb.LeasedTask) { m.forgetStep(l, m.record(l, stepOf("answered", nil))[0]) },
+			"step_forgotten": func(l *pb.LeasedTask) { m.forgetStep(l, m.Record(l, rpctest.StepOf("answered", nil))[0]) },
 		} {
-			id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(session)
+			id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(session)
 			m.stream(streamOf(l, 1, 0, "a"), 1)
 			m.readStream(id, "a").wokenBy(m, func() { end(l) }, want)
 		}
-		id := m.enqueue(some(1, "idle")...)[0]
-		m.readStream(id, "").wokenBy(m, func() { m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: []string{id}})) }, "not_found")
+		id := m.Enqueue(rpctest.Some(1, "idle")...)[0]
+		m.readStream(id, "").wokenBy(m, func() { m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: []string{id}})) }, "not_found")
 	})
 }
 
 func TestEarlyReaderIsToldToReadAgain(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
 		early := m.readStream(id, "")
-		m.forgetStep(l, m.record(l, stepOf("answered", nil))[0])
-		m.expectCall("GET", "/v1/tasks/"+id+"/stream?step=answer&after="+early.after, "", "step_forgotten", "read again without a position")
+		m.forgetStep(l, m.Record(l, rpctest.StepOf("answered", nil))[0])
+		m.ExpectCall("GET", "/v1/tasks/"+id+"/stream?step=answer&after="+early.after, "", "step_forgotten", "read again without a position")
 
 		again := m.readStream(id, "")
-		m.record(l, stepOf("answer", []byte("1")))
+		m.Record(l, rpctest.StepOf("answer", []byte("1")))
 		again.expect("[result1]")
 	})
 }
 
 func TestStreamWaitsForRetries(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		session := m.session("q")
-		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(session)
+		session := m.Session("q")
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(session)
 		m.following(l, failureOf("answer", pb.JournalWrite_by_retry))
 		m.readStream(id, "")
 
-		id, l = m.enqueue(some(1, "q")...)[0], m.leaseNext(session)
-		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "answer (retry)", Seconds: 3600},
+		id, l = m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(session)
+		m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "answer (retry)", Seconds: 3600},
 			&pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "answer", Error: "busy", Attempt: 1})
 		m.releaseLease(l) // the task stays pending, so no event wakes the reader
 		m.readStream(id, "").wokenBy(m, func() {
-			m.must(m.steps().CompleteStep(m.ctx(), &pb.CompleteStepRequest{TaskId: id, Name: "answer", Result: []byte("!")}))
+			m.Must(m.Steps().CompleteStep(m.Ctx(), &pb.CompleteStepRequest{TaskId: id, Name: "answer", Result: []byte("!")}))
 		}, "[result!]")
 	})
 }
@@ -203,9 +204,9 @@ func TestStreamWaitsForRetries(t *testing.T) {
 // TestStreamKeepsResultBriefly checks that a reader that is between two requests gets a result that the journal has already lost.
 func TestStreamKeepsResultBriefly(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
 		first := m.readStream(id, "")
-		m.forgetStep(l, m.record(l, stepOf("answer", []byte("1")))[0])
+		m.forgetStep(l, m.Record(l, rpctest.StepOf("answer", []byte("1")))[0])
 		m.stream(streamOf(l, 1, 0, "late"), "stale_token")
 		second, next := m.readStream(id, ""), streamOf(l, 2, 0, "b")
 		next.Iteration = 1
@@ -213,28 +214,28 @@ func TestStreamKeepsResultBriefly(t *testing.T) {
 		first.expect("[result1]")
 		second.expect("b")
 
-		m.record(l, stepOf("answer", []byte(strings.Repeat("2", 300))))
-		m.completeWith(l, nil)
+		m.Record(l, rpctest.StepOf("answer", []byte(strings.Repeat("2", 300))))
+		m.CompleteWith(l, nil)
 		second.expect("[result22222222]")
 		time.Sleep(16 * time.Second)
 		first.expect("step_forgotten")
-		m.expectCall("GET", "/v1/tasks/"+id+"/stream?step=answer", "", "value_omitted", "queue set --keep-step-values")
+		m.ExpectCall("GET", "/v1/tasks/"+id+"/stream?step=answer", "", "value_omitted", "queue set --keep-step-values")
 
-		m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "kept", Settings: &pb.QueueSettings{KeepStepValues: true}}))
-		id, l = m.enqueue(some(1, "kept")...)[0], m.leaseNext(m.session("kept"))
-		m.record(l, stepOf("answer", []byte(strings.Repeat("3", 300))))
-		m.completeWith(l, nil)
+		m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "kept", Settings: &pb.QueueSettings{KeepStepValues: true}}))
+		id, l = m.Enqueue(rpctest.Some(1, "kept")...)[0], m.LeaseNext(m.Session("kept"))
+		m.Record(l, rpctest.StepOf("answer", []byte(strings.Repeat("3", 300))))
+		m.CompleteWith(l, nil)
 		m.readStream(id, "[result33333333]")
 	})
 }
 
 // TestStreamsHaveTheirOwnStore fills the store of streams. That must neither displace output nor show text with a gap.
 func TestStreamsHaveTheirOwnStore(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = 2 << 20 })
-		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
-		m.write(wrote(l, 1, "log"))
-		applied, many := m.node.Applied(), strings.Split("abcdefghijklmnopqrstuvwxyz", "")
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, func(c *rpctest.Config) { c.Node.Output.Bytes = 2 << 20 })
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
+		m.WriteOutput(wrote(l, 1, "log"))
+		applied, many := m.Node.Applied(), strings.Split("abcdefghijklmnopqrstuvwxyz", "")
 		m.stream(streamOf(l, 1, 0, many...), 26)
 		behind := m.readStream(id, strings.Join(many, " "))
 		large := slices.Repeat([]string{strings.Repeat("x", 128<<10)}, 10)
@@ -242,7 +243,7 @@ func TestStreamsHaveTheirOwnStore(t *testing.T) {
 			m.stream(streamOf(l, 1, uint32(after), large...), after+10)
 		}
 		m.stream(streamOf(l, 1, 56, large...), "stream_full")
-		if got := m.node.Applied(); got != applied {
+		if got := m.Node.Applied(); got != applied {
 			t.Errorf("streaming added %d log entries", got-applied)
 		}
 		behind.expect("")
@@ -251,31 +252,31 @@ func TestStreamsHaveTheirOwnStore(t *testing.T) {
 		}
 
 		number, err := task.ParseID(id)
-		m.check(err)
+		m.Check(err)
 		stored := func() bool {
-			m.check(m.node.SweepOutput(m.ctx()))
-			records, err := m.node.ReadStream(raftfsm.OutputQuery{Task: uint64(number)})
+			m.Check(m.Node.SweepOutput(m.Ctx()))
+			records, err := m.Node.ReadStream(raftfsm.OutputQuery{Task: uint64(number)})
 			return len(records) > 0 || err != nil
 		}
-		if m.completeWith(l, nil); !stored() {
+		if m.CompleteWith(l, nil); !stored() {
 			t.Error("no chunk is stored")
 		}
-		m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}))
-		m.until("the stream is erased", func() bool { return !stored() })
+		m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}))
+		m.Until("the stream is erased", func() bool { return !stored() })
 	})
 }
 
 func TestStreamWithoutStorageHasOnlyTheResult(t *testing.T) {
-	for reason, option := range map[string]memberOption{
-		"no_output":     func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = -1 },
-		"feature_level": withSupportedLevel(9),
+	for reason, option := range map[string]rpctest.Option{
+		"no_output":     func(c *rpctest.Config) { c.Node.Output.Bytes = -1 },
+		"feature_level": rpctest.WithSupportedLevel(9),
 	} {
 		t.Run(reason, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				m := start(t, option)
-				id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
+				id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
 				m.stream(streamOf(l, 1, 0, "a"), reason)
-				m.readStream(id, "").wokenBy(m, func() { m.record(l, stepOf("answer", []byte("!"))) }, "[result!]")
+				m.readStream(id, "").wokenBy(m, func() { m.Record(l, rpctest.StepOf("answer", []byte("!"))) }, "[result!]")
 			})
 		})
 	}
@@ -283,40 +284,40 @@ func TestStreamWithoutStorageHasOnlyTheResult(t *testing.T) {
 
 func TestStreamOverHTTP(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id, l := m.enqueue(some(1, "q")...)[0], m.leaseNext(m.session("q"))
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
 		for fields, want := range map[string]string{
 			`"step":"a/b","run":1,"chunks":["aGk="]`: `"stored":1`,
 			`"step":"a/b","chunks":["aGk="]`:         "run is required",
 			`"step":"a/b","run":1,"chunks":[""]`:     "chunks must have",
 			`"run":1`:                                "step is required",
 		} {
-			m.expectCall("POST", "/v1/streams/write", fmt.Sprintf(`{"writes":[{"task_id":%q,"token":"%d",%s}]}`, id, l.GetToken(), fields), want)
+			m.ExpectCall("POST", "/v1/streams/write", fmt.Sprintf(`{"writes":[{"task_id":%q,"token":"%d",%s}]}`, id, l.GetToken(), fields), want)
 		}
 		path := "/v1/tasks/" + strings.ToLower(id) + "/stream?step=a%2Fb"
-		m.expectCall("GET", path, "", `"type":"text"`, `"data":"aGk="`, `"task_id":"`+id)
-		m.expectCall("GET", path+"&after=1.2", "", "is not a position")
-		m.expectCall("GET", path+"&wait_seconds=61", "", "wait_seconds must be")
+		m.ExpectCall("GET", path, "", `"type":"text"`, `"data":"aGk="`, `"task_id":"`+id)
+		m.ExpectCall("GET", path+"&after=1.2", "", "is not a position")
+		m.ExpectCall("GET", path+"&wait_seconds=61", "", "wait_seconds must be")
 	})
 }
 
 func TestStreamsAndRoles(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 1)
-		m, admin := group[0], withToken(group[0].ctx(), root)
-		m.must(m.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: some(1, "own")}))
-		s, err := m.workers.OpenSession(admin, &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "own"}}}})
-		m.check(err)
-		leased, err := m.workers.Lease(admin, &pb.LeaseRequest{SessionId: s.GetSessionId(), WaitSeconds: 30})
-		m.check(err)
+		m, admin := group[0], rpctest.WithToken(group[0].Ctx(), root)
+		m.Must(m.Tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: rpctest.Some(1, "own")}))
+		s, err := m.Workers.OpenSession(admin, &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "own"}}}})
+		m.Check(err)
+		leased, err := m.Workers.Lease(admin, &pb.LeaseRequest{SessionId: s.GetSessionId(), WaitSeconds: 30})
+		m.Check(err)
 		l := leased.GetTasks()[0]
 		for _, role := range []string{"worker", "reader", "viewer"} {
 			for _, queue := range []string{"own", "foreign"} {
-				token, err := pb.NewAccessServiceClient(m.conn).CreateToken(admin, &pb.CreateTokenRequest{
+				token, err := pb.NewAccessServiceClient(m.Conn).CreateToken(admin, &pb.CreateTokenRequest{
 					Name: role + queue, Grants: []*pb.Grant{{Role: role, Queues: []string{queue}}},
 				})
-				m.check(err)
-				ctx := withToken(m.ctx(), token.GetSecret())
-				out, err := m.steps().WriteStream(ctx, &pb.WriteStreamRequest{Writes: []*pb.StreamWrite{streamOf(l, 1, 0, "secret")}})
+				m.Check(err)
+				ctx := rpctest.WithToken(m.Ctx(), token.GetSecret())
+				out, err := m.Steps().WriteStream(ctx, &pb.WriteStreamRequest{Writes: []*pb.StreamWrite{streamOf(l, 1, 0, "secret")}})
 				if accepted := err == nil && out.GetResults()[0].GetError() == nil; accepted != (role == "worker" && queue == "own") {
 					t.Errorf("a write of %s:%s: %v, %v", role, queue, out, err)
 				}
@@ -324,7 +325,7 @@ func TestStreamsAndRoles(t *testing.T) {
 				if role == "reader" && queue == "own" {
 					want = codes.OK
 				}
-				if _, err = m.steps().ReadStream(ctx, &pb.ReadStreamRequest{TaskId: l.GetId(), Step: "answer"}); status.Code(err) != want {
+				if _, err = m.Steps().ReadStream(ctx, &pb.ReadStreamRequest{TaskId: l.GetId(), Step: "answer"}); status.Code(err) != want {
 					t.Errorf("a read of %s:%s: %v, want %s", role, queue, err, want)
 				}
 			}

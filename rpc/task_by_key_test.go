@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -21,63 +22,63 @@ import (
 func TestAnyKeyNamesItsTaskOverHTTP(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for _, key := range []string{"a/b/../c", "a:cancel", "%2F +&=?#;", "é\\\"", " ", strings.Repeat("k", 256)} {
-			id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: key, UniqueWindowSeconds: 60}, &pb.NewTask{Queue: "other", UniqueKey: key})[0]
+			id := m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: key, UniqueWindowSeconds: 60}, &pb.NewTask{Queue: "other", UniqueKey: key})[0]
 			query := url.Values{"queue": {"q"}, "unique_key": {key}}.Encode()
 			quoted, _ := json.Marshal(key)
-			m.expectCall("GET", "/v1/tasks:get?"+query, "", id)
-			m.expectCall("POST", "/v1/tasks:reschedule", fmt.Sprintf(`{"queue":"q","unique_key":%s,"delay_seconds":9}`, quoted), id)
-			m.expectCall("GET", "/v1/tasks:wait?wait_seconds=1&"+query, "", id, `"scheduled"`)
-			m.expectCall("POST", "/v1/tasks:cancel", fmt.Sprintf(`{"queue":"q","unique_key":%s}`, quoted), id)
-			m.expectCall("GET", "/v1/tasks:wait?"+query, "", id, `"cancelled"`)
+			m.ExpectCall("GET", "/v1/tasks:get?"+query, "", id)
+			m.ExpectCall("POST", "/v1/tasks:reschedule", fmt.Sprintf(`{"queue":"q","unique_key":%s,"delay_seconds":9}`, quoted), id)
+			m.ExpectCall("GET", "/v1/tasks:wait?wait_seconds=1&"+query, "", id, `"scheduled"`)
+			m.ExpectCall("POST", "/v1/tasks:cancel", fmt.Sprintf(`{"queue":"q","unique_key":%s}`, quoted), id)
+			m.ExpectCall("GET", "/v1/tasks:wait?"+query, "", id, `"cancelled"`)
 		}
 	})
 }
 
 func TestFinishedTaskIsFoundByKeyWithinItsWindow(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 10})[0]
-		m.completeWith(m.leaseNext(m.session("q")), []byte("42"))
-		waited, err := pb.NewWatchServiceClient(m.conn).WaitTask(m.ctx(), &pb.WaitTaskRequest{Queue: "q", UniqueKey: "k"})
+		id := m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 10})[0]
+		m.CompleteWith(m.LeaseNext(m.Session("q")), []byte("42"))
+		waited, err := pb.NewWatchServiceClient(m.Conn).WaitTask(m.Ctx(), &pb.WaitTaskRequest{Queue: "q", UniqueKey: "k"})
 		if err != nil || string(waited.GetTask().GetResult()) != "42" {
 			t.Errorf("got %v, %v, want the result 42", waited, err)
 		}
-		out, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k"})
-		m.check(err)
+		out, err := m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k"})
+		m.Check(err)
 		if got := out.GetResults()[0]; got.GetId() != id || got.GetError().GetReason() != "wrong_state" {
 			t.Errorf("got %v, want wrong_state for %s", got, id)
 		}
 		time.Sleep(11 * time.Second)
-		if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Queue: "q", UniqueKey: "k"}); status.Code(err) != codes.NotFound {
+		if _, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Queue: "q", UniqueKey: "k"}); status.Code(err) != codes.NotFound {
 			t.Errorf("after the window: got %v, want NotFound", err)
 		}
 	})
 }
 
 func TestRetryByKeyLeavesTheNextTaskAlone(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 3)
 		m, reminder := group[0], &pb.NewTask{Queue: "q", UniqueKey: "k"}
-		first := m.enqueue(reminder)[0]
+		first := m.Enqueue(reminder)[0]
 		send := func(replayed bool) {
 			t.Helper()
-			moved, err := m.tasks.RescheduleTask(m.ctx(), &pb.RescheduleTaskRequest{Queue: "q", UniqueKey: "k", DelaySeconds: 600, RequestId: "a"})
-			m.check(err)
-			cancelled, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k", RequestId: "b"})
-			m.check(err)
+			moved, err := m.Tasks.RescheduleTask(m.Ctx(), &pb.RescheduleTaskRequest{Queue: "q", UniqueKey: "k", DelaySeconds: 600, RequestId: "a"})
+			m.Check(err)
+			cancelled, err := m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k", RequestId: "b"})
+			m.Check(err)
 			if r := cancelled.GetResults()[0]; moved.GetTaskId() != first || r.GetId() != first || r.GetError() != nil || cancelled.GetReplayed() != replayed {
 				t.Errorf("got %v and %v, want successes for %s with replayed %t", moved, cancelled, first, replayed)
 			}
 		}
 		send(false)
 		send(true) // while no task holds the key
-		next := m.enqueue(reminder, &pb.NewTask{Queue: "q", UniqueKey: "other"})
+		next := m.Enqueue(reminder, &pb.NewTask{Queue: "q", UniqueKey: "other"})
 		m.handOver(group)
 		send(true)
-		if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "other", RequestId: "b"}); err == nil {
+		if _, err := m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "other", RequestId: "b"}); err == nil {
 			t.Error("a request ID that was used for another key: got no error")
 		}
 		for _, id := range next {
-			if got := m.get(id).GetState(); got != pb.Task_pending {
+			if got := m.Get(id).GetState(); got != pb.Task_pending {
 				t.Errorf("task %s is %s, want pending", id, got)
 			}
 		}
@@ -101,12 +102,12 @@ func (n *afterFirstRead) Read(ctx context.Context, stale bool, fn func(*raftfsm.
 func TestCancelFollowsAKeyThatIsReplacedAfterTheLookup(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		reminder := &pb.NewTask{Queue: "q", UniqueKey: "k", UniqueMode: pb.UniqueMode_replace}
-		m.enqueue(reminder)
+		m.Enqueue(reminder)
 		var next string
-		s := &taskService{node: &afterFirstRead{m.node, func() { next = m.enqueue(reminder)[0] }}}
-		out, err := s.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k", RequestId: "r"})
-		m.check(err)
-		if state := m.get(next).GetState(); out.GetResults()[0].GetId() != next || state != pb.Task_cancelled {
+		s := &taskService{node: &afterFirstRead{m.Node, func() { next = m.Enqueue(reminder)[0] }}}
+		out, err := s.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: "k", RequestId: "r"})
+		m.Check(err)
+		if state := m.Get(next).GetState(); out.GetResults()[0].GetId() != next || state != pb.Task_cancelled {
 			t.Errorf("got %v and the state %s, want %s to be cancelled", out, state, next)
 		}
 	})
@@ -115,13 +116,13 @@ func TestCancelFollowsAKeyThatIsReplacedAfterTheLookup(t *testing.T) {
 // An older member would act on the ID of a request that also has a key.
 func TestTaskIsNamedEitherByIDOrByKey(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
+		id := m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
 		for _, req := range []*pb.CancelTasksRequest{
 			{Ids: []string{id}, Queue: "q", UniqueKey: "k"}, {Ids: []string{id}, Queue: "q"}, {Queue: "q"}, {UniqueKey: "k"},
 			{Queue: "*", UniqueKey: "k"}, {Queue: "q", UniqueKey: strings.Repeat("k", 257)},
 		} {
-			_, cancel := m.tasks.CancelTasks(m.ctx(), req)
-			_, get := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: strings.Join(req.GetIds(), ""), Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()})
+			_, cancel := m.Tasks.CancelTasks(m.Ctx(), req)
+			_, get := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: strings.Join(req.GetIds(), ""), Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()})
 			if status.Code(cancel) != codes.InvalidArgument || status.Code(get) != codes.InvalidArgument {
 				t.Errorf("%v: got %v and %v, want InvalidArgument", req, cancel, get)
 			}
@@ -131,29 +132,29 @@ func TestTaskIsNamedEitherByIDOrByKey(t *testing.T) {
 
 // BenchmarkTaskByKey compares requests by ID and by unique key among 200,000 tasks.
 func BenchmarkTaskByKey(b *testing.B) {
-	m := start(b, overTCP)
+	m := start(b, rpctest.OverTCP)
 	var ids []string
 	for len(ids) < 200_000 {
 		tasks := make([]*pb.NewTask, 5000)
 		for i := range tasks {
 			tasks[i] = &pb.NewTask{Queue: "q", UniqueKey: strconv.Itoa(len(ids) + i), DelaySeconds: 3600}
 		}
-		ids = append(ids, m.enqueue(tasks...)...)
+		ids = append(ids, m.Enqueue(tasks...)...)
 	}
 	next := 0
 	for _, c := range []struct {
 		name string
 		call func(i int) (any, error)
 	}{
-		{"get/id", func(i int) (any, error) { return m.tasks.GetTask(b.Context(), &pb.GetTaskRequest{Id: ids[i]}) }},
+		{"get/id", func(i int) (any, error) { return m.Tasks.GetTask(b.Context(), &pb.GetTaskRequest{Id: ids[i]}) }},
 		{"get/key", func(i int) (any, error) {
-			return m.tasks.GetTask(b.Context(), &pb.GetTaskRequest{Queue: "q", UniqueKey: strconv.Itoa(i)})
+			return m.Tasks.GetTask(b.Context(), &pb.GetTaskRequest{Queue: "q", UniqueKey: strconv.Itoa(i)})
 		}},
 		{"cancel/id", func(i int) (any, error) {
-			return m.tasks.CancelTasks(b.Context(), &pb.CancelTasksRequest{Ids: ids[i : i+1], RequestId: ids[i]})
+			return m.Tasks.CancelTasks(b.Context(), &pb.CancelTasksRequest{Ids: ids[i : i+1], RequestId: ids[i]})
 		}},
 		{"cancel/key", func(i int) (any, error) {
-			return m.tasks.CancelTasks(b.Context(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: strconv.Itoa(i), RequestId: ids[i]})
+			return m.Tasks.CancelTasks(b.Context(), &pb.CancelTasksRequest{Queue: "q", UniqueKey: strconv.Itoa(i), RequestId: ids[i]})
 		}},
 	} {
 		b.Run(c.name, func(b *testing.B) {

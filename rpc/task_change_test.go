@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -17,8 +18,8 @@ import (
 
 // oneOfEach creates a task in each relevant state, and returns their IDs by name.
 func (m *member) oneOfEach() map[string]string {
-	m.t.Helper()
-	s := m.session("each")
+	m.T.Helper()
+	s := m.Session("each")
 	names := []string{"completed", "dead", "running", "cancelled", "pending", "scheduled"}
 	ids := map[string]string{}
 	for _, name := range names {
@@ -26,13 +27,13 @@ func (m *member) oneOfEach() map[string]string {
 		if name == "scheduled" {
 			t.DelaySeconds = 3600
 		}
-		ids[name] = m.enqueue(t)[0]
+		ids[name] = m.Enqueue(t)[0]
 	}
-	leased := m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3})
-	m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: ids["completed"], Token: leased[0].GetToken()}))
-	_, err := m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: ids["dead"], Token: leased[1].GetToken(), Failure: &pb.Failure{Message: "broken", Permanent: true}})
-	m.check(err)
-	m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["cancelled"]}}))
+	leased := m.Lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3})
+	m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: ids["completed"], Token: leased[0].GetToken()}))
+	_, err := m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: ids["dead"], Token: leased[1].GetToken(), Failure: &pb.Failure{Message: "broken", Permanent: true}})
+	m.Check(err)
+	m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{ids["cancelled"]}}))
 	ids["missing"] = task.ID(1 << 50).String()
 	return ids
 }
@@ -48,7 +49,7 @@ func TestChangesInEveryState(t *testing.T) {
 	}{
 		"cancel": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids, RequestId: request})
+				out, err := m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids, RequestId: request})
 				return out.GetResults(), err
 			},
 			outcome{"completed": wrong, "dead": ok, "running": ok, "cancelled": ok, "pending": ok, "scheduled": ok, "missing": missing},
@@ -56,7 +57,7 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 		"retry": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: ids, RequestId: request})
+				out, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: ids, RequestId: request})
 				return out.GetResults(), err
 			},
 			outcome{"completed": ok, "dead": ok, "running": wrong, "cancelled": ok, "pending": ok, "scheduled": ok, "missing": missing},
@@ -64,7 +65,7 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 		"move": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.MoveTasks(m.ctx(), &pb.MoveTasksRequest{Ids: ids, Queue: "elsewhere", RequestId: request})
+				out, err := m.Tasks.MoveTasks(m.Ctx(), &pb.MoveTasksRequest{Ids: ids, Queue: "elsewhere", RequestId: request})
 				return out.GetResults(), err
 			},
 			outcome{"completed": wrong, "dead": ok, "running": wrong, "cancelled": wrong, "pending": ok, "scheduled": ok, "missing": missing},
@@ -72,7 +73,7 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 		"delete": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids, RequestId: request})
+				out, err := m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: ids, RequestId: request})
 				return out.GetResults(), err
 			},
 			outcome{"completed": ok, "dead": ok, "running": wrong, "cancelled": ok, "pending": ok, "scheduled": ok, "missing": missing},
@@ -80,7 +81,7 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 		"delete dead letters": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{
+				out, err := m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{
 					Ids: ids, RequestId: request, OnlyState: pb.Task_dead_letter,
 				})
 				return out.GetResults(), err
@@ -90,7 +91,7 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 		"reset": {
 			func(m *member, ids []string, request string) ([]*pb.TaskResult, error) {
-				out, err := m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids, RequestId: request})
+				out, err := m.Tasks.ResetTasks(m.Ctx(), &pb.ResetTasksRequest{Ids: ids, RequestId: request})
 				return out.GetResults(), err
 			},
 			outcome{"completed": wrong, "dead": wrong, "running": ok, "cancelled": wrong, "pending": wrong, "scheduled": wrong, "missing": missing},
@@ -106,7 +107,7 @@ func TestChangesInEveryState(t *testing.T) {
 				}
 				for round := range 2 { // the retry gets the same response
 					results, err := c.call(m, list, "request")
-					m.check(err)
+					m.Check(err)
 					for i, r := range results {
 						if got := codes.Code(r.GetError().GetCode()); got != c.want[names[i]] || r.GetId() != list[i] {
 							t.Errorf("round %d, %s: %v, want %v", round, names[i], r, c.want[names[i]])
@@ -114,7 +115,7 @@ func TestChangesInEveryState(t *testing.T) {
 					}
 				}
 				for name, want := range c.after {
-					out, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[name]})
+					out, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: ids[name]})
 					if want == pb.Task_unspecified {
 						if status.Code(err) != codes.NotFound {
 							t.Errorf("%s is still there: %v, %v, want NotFound", name, out, err)
@@ -134,7 +135,7 @@ func TestRetryFinished(t *testing.T) {
 		ids := m.oneOfEach()
 		var first string
 		for range 2 {
-			out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{ids["completed"]}, RequestId: "again"})
+			out, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{ids["completed"]}, RequestId: "again"})
 			if err != nil || out.GetResults()[0].GetNewId() == "" {
 				t.Fatalf("got %v, error %v", out, err)
 			}
@@ -144,7 +145,7 @@ func TestRetryFinished(t *testing.T) {
 				t.Errorf("the repeated call made a second task")
 			}
 		}
-		got := m.get(first)
+		got := m.Get(first)
 		if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["completed"] || string(got.GetPayload()) != "completed" ||
 			got.GetLabels()["name"] != "completed" {
 			t.Errorf("the new task: %v", got)
@@ -155,20 +156,20 @@ func TestRetryFinished(t *testing.T) {
 // Tasks that are retried together keep their dependencies, in whatever order the request lists them.
 func TestRetryChildFirst(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("q")
-		out, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
+		s := m.Session("q")
+		out, err := m.workflows().EnqueueGraph(m.Ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
 			{Ref: "parent", Queue: "q"}, {Ref: "child", Queue: "q", Dependencies: []*pb.Dependency{{Ref: "parent"}}},
 		}})
-		m.check(err)
+		m.Check(err)
 		parent, child := out.GetTaskIds()["parent"], out.GetTaskIds()["child"]
-		l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: parent, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
-		m.until("the child has died", func() bool { return m.get(child).GetState() == pb.Task_dead_letter })
-		retried, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{child, parent}})
+		l := m.Lease(&pb.LeaseRequest{SessionId: s})[0]
+		m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: parent, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
+		m.Until("the child has died", func() bool { return m.Get(child).GetState() == pb.Task_dead_letter })
+		retried, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{child, parent}})
 		if err != nil || retried.GetResults()[0].GetId() != child || retried.GetResults()[1].GetId() != parent {
 			t.Fatalf("got %v, error %v", retried, err)
 		}
-		if got := m.get(child); got.GetState() != pb.Task_blocked {
+		if got := m.Get(child); got.GetState() != pb.Task_blocked {
 			t.Errorf("the child is %v", got.GetState())
 		}
 	})
@@ -178,30 +179,30 @@ func TestRetryChildFirst(t *testing.T) {
 // window.
 func TestRetryWithinWindow(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("q")
+		s := m.Session("q")
 		wanted := &pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 3600, UniqueMode: pb.UniqueMode_return}
-		last := m.enqueue(wanted)[0]
+		last := m.Enqueue(wanted)[0]
 		for _, again := range []func() ([]*pb.TaskResult, error){
 			func() ([]*pb.TaskResult, error) {
-				out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{last}})
+				out, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{last}})
 				return out.GetResults(), err
 			},
 			func() ([]*pb.TaskResult, error) {
-				out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: last, Payload: []byte("x")}}})
+				out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: last, Payload: []byte("x")}}})
 				return out.GetResults(), err
 			},
 		} {
-			l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-			m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
+			l := m.Lease(&pb.LeaseRequest{SessionId: s})[0]
+			m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
 			results, err := again()
 			if err != nil || results[0].GetError().GetCode() != 0 || results[0].GetNewId() == "" {
 				t.Fatalf("got %v, error %v", results, err)
 			}
 			last = results[0].GetNewId()
 		}
-		l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
-		if got := m.enqueue(wanted)[0]; got != last {
+		l := m.Lease(&pb.LeaseRequest{SessionId: s})[0]
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
+		if got := m.Enqueue(wanted)[0]; got != last {
 			t.Errorf("within the window the key is held by %s, want %s", got, last)
 		}
 	})
@@ -210,10 +211,10 @@ func TestRetryWithinWindow(t *testing.T) {
 // At this feature level, a correction creates a new task that refers to the old one, which keeps its payload. A retried request creates no
 // second task.
 func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(task.LevelCorrected))
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelCorrected))
 		ids := m.oneOfEach()
-		kept := m.enqueue(&pb.NewTask{Queue: "each", UniqueKey: "k"})[0]
+		kept := m.Enqueue(&pb.NewTask{Queue: "each", UniqueKey: "k"})[0]
 		list := []*pb.Correction{
 			{Id: ids["dead"], Payload: []byte("right"), Queue: "other", Priority: proto.Uint32(9), TimeoutSeconds: proto.Float64(7)},
 			{Id: ids["scheduled"], Payload: []byte{}}, {Id: ids["completed"], Queue: "other"}, {Id: ids["running"], Queue: "other"},
@@ -222,8 +223,8 @@ func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
 		want := []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.FailedPrecondition, codes.NotFound}
 		var first []string
 		for range 2 {
-			out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: list, RequestId: "again"})
-			m.check(err)
+			out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: list, RequestId: "again"})
+			m.Check(err)
 			var made []string
 			for i, r := range out.GetResults() {
 				if codes.Code(r.GetError().GetCode()) != want[i] || (r.GetNewId() != "") != (want[i] == codes.OK) {
@@ -238,7 +239,7 @@ func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
 				t.Errorf("the repeated call made %v, the first one %v", made, first)
 			}
 		}
-		got, old := m.get(first[0]), m.get(ids["dead"])
+		got, old := m.Get(first[0]), m.Get(ids["dead"])
 		if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["dead"] || string(got.GetPayload()) != "right" || got.GetQueue() != "other" ||
 			got.GetPriority() != 9 || got.GetTimeoutSeconds() != 7 || got.GetLabels()["name"] != "dead" {
 			t.Errorf("the corrected task: %v", got)
@@ -246,15 +247,15 @@ func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
 		if old.GetState() != pb.Task_cancelled || string(old.GetPayload()) != "dead" || len(old.GetErrors()) != 1 {
 			t.Errorf("the old one: %v", old)
 		}
-		if late, was := m.get(first[1]), m.get(ids["scheduled"]); late.GetState() != pb.Task_pending || len(late.GetPayload()) != 0 || was.GetState() != pb.Task_cancelled {
+		if late, was := m.Get(first[1]), m.Get(ids["scheduled"]); late.GetState() != pb.Task_pending || len(late.GetPayload()) != 0 || was.GetState() != pb.Task_cancelled {
 			t.Errorf("one that waited: %v, and now %v", was, late)
 		}
-		other, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: first[0], PayloadJson: structpb.NewNumberValue(7)}}})
-		if err != nil || string(m.get(other.GetResults()[0].GetNewId()).GetPayload()) != "7" {
+		other, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: first[0], PayloadJson: structpb.NewNumberValue(7)}}})
+		if err != nil || string(m.Get(other.GetResults()[0].GetNewId()).GetPayload()) != "7" {
 			t.Errorf("with a payload in JSON: %v, %v", other, err)
 		}
 		for _, wrong := range []*pb.Correction{{Id: ids["dead"]}, {Id: ids["dead"], Priority: proto.Uint32(10)}, {Id: ids["dead"], Queue: "a b"}, {Queue: "q"}} {
-			if _, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{wrong}}); status.Code(err) != codes.InvalidArgument {
+			if _, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{wrong}}); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%v: %v, want InvalidArgument", wrong, err)
 			}
 		}
@@ -263,31 +264,31 @@ func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
 
 // A retried request returns the tasks that it created earlier, even if more of its tasks have become correctable since.
 func TestCorrectRetryKeepsEarlierResults(t *testing.T) {
-	atCorrectionLevels(t, func(t *testing.T, level memberOption) {
+	atCorrectionLevels(t, func(t *testing.T, level rpctest.Option) {
 		// Commands are sorted by ID, and the running task's ID lies between these two.
 		testCorrectRetryKeepsEarlierResults(t, level, "dead")
 		testCorrectRetryKeepsEarlierResults(t, level, "cancelled")
 	})
 }
 
-func testCorrectRetryKeepsEarlierResults(t *testing.T, level memberOption, other string) {
+func testCorrectRetryKeepsEarlierResults(t *testing.T, level rpctest.Option, other string) {
 	m := start(t, level)
 	ids := m.oneOfEach()
 	call := func() []*pb.TaskResult {
 		t.Helper()
-		out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{RequestId: "again", Corrections: []*pb.Correction{
+		out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{RequestId: "again", Corrections: []*pb.Correction{
 			{Id: ids["running"], Payload: []byte("1")}, {Id: ids[other], Payload: []byte("2")},
 		}})
-		m.check(err)
+		m.Check(err)
 		return out.GetResults()
 	}
 	first := call()
-	m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["running"]}}))
+	m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{ids["running"]}}))
 	second := call()
 	if codes.Code(first[0].GetError().GetCode()) != codes.FailedPrecondition || first[1].GetNewId() == "" || second[1].GetNewId() != first[1].GetNewId() {
 		t.Errorf("%v, and then %v", first, second)
 	}
-	if got := m.get(second[0].GetNewId()); got.GetRetryOf() != ids["running"] || string(got.GetPayload()) != "1" {
+	if got := m.Get(second[0].GetNewId()); got.GetRetryOf() != ids["running"] || string(got.GetPayload()) != "1" {
 		t.Errorf("what ran at first was corrected to %v", got)
 	}
 }
@@ -306,28 +307,28 @@ func (n *busyNode) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, d
 // A task that is leased while it is being corrected runs once, unchanged.
 func TestCorrectRacesWithLease(t *testing.T) { atCorrectionLevels(t, testCorrectRacesWithLease) }
 
-func testCorrectRacesWithLease(t *testing.T, level memberOption) {
+func testCorrectRacesWithLease(t *testing.T, level rpctest.Option) {
 	for _, ends := range []bool{false, true} {
 		m := start(t, level)
-		session, id := m.session("q"), m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("old")})[0]
+		session, id := m.Session("q"), m.Enqueue(&pb.NewTask{Queue: "q", Payload: []byte("old")})[0]
 		var ran []string
-		tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: &busyNode{Node: m.node, meanwhile: func() {
-			for _, l := range m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 2}) {
+		tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: &busyNode{Node: m.Node, meanwhile: func() {
+			for _, l := range m.Lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 2}) {
 				ran = append(ran, string(l.GetPayload()))
 				if !ends {
 					continue
 				}
-				if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}); err != nil {
+				if _, err := m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}); err != nil {
 					t.Error(err)
 				}
 			}
 		}}}
 		correct := &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: id, Payload: []byte("new")}}}
-		out, err := tasks.CorrectTasks(node.BeginCall(m.ctx(), m.node.Timeline()), correct)
+		out, err := tasks.CorrectTasks(node.BeginCall(m.Ctx(), m.Node.Timeline()), correct)
 		if err != nil || codes.Code(out.GetResults()[0].GetError().GetCode()) != codes.FailedPrecondition || out.GetResults()[0].GetNewId() != "" {
 			t.Errorf("corrected although a worker has it: %v, %v", out, err)
 		}
-		for _, l := range m.lease(&pb.LeaseRequest{SessionId: session}) {
+		for _, l := range m.Lease(&pb.LeaseRequest{SessionId: session}) {
 			ran = append(ran, string(l.GetPayload()))
 		}
 		if !slices.Equal(ran, []string{"old"}) {
@@ -340,45 +341,45 @@ func testCorrectRacesWithLease(t *testing.T, level memberOption) {
 // with it.
 func TestCorrectInWorkflowOrBatch(t *testing.T) { atCorrectionLevels(t, testCorrectInWorkflowOrBatch) }
 
-func testCorrectInWorkflowOrBatch(t *testing.T, level memberOption) {
+func testCorrectInWorkflowOrBatch(t *testing.T, level rpctest.Option) {
 	m := start(t, level)
 	b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops", Kind: "report"}})
-	row := m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("bad"), BatchId: b.GetId(), MaxAttempts: 1})[0]
-	graph, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
+	row := m.Enqueue(&pb.NewTask{Queue: "q", Payload: []byte("bad"), BatchId: b.GetId(), MaxAttempts: 1})[0]
+	graph, err := m.workflows().EnqueueGraph(m.Ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
 		{Ref: "ship", Queue: "q", Payload: []byte("bad"), MaxAttempts: 1}, {Ref: "mail", Queue: "q", Dependencies: []*pb.Dependency{{Ref: "ship"}}},
 	}})
-	m.check(err)
-	m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
-	ship, session := graph.GetTaskIds()["ship"], m.session("q", "r", "ops")
-	for _, l := range m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5}) {
-		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+	m.Check(err)
+	m.Must(m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
+	ship, session := graph.GetTaskIds()["ship"], m.Session("q", "r", "ops")
+	for _, l := range m.Lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5}) {
+		m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 	}
 	correct := &pb.CorrectTasksRequest{RequestId: "twice", Corrections: []*pb.Correction{
 		{Id: row, Payload: []byte("good")}, {Id: ship, Payload: []byte("good"), Queue: "r", Priority: proto.Uint32(8), TimeoutSeconds: proto.Float64(7)},
 	}}
 	var leased []*pb.LeasedTask
 	for range 2 { // at the retry, the tasks are running
-		out, err := m.tasks.CorrectTasks(m.ctx(), correct)
+		out, err := m.Tasks.CorrectTasks(m.Ctx(), correct)
 		if err != nil || out.GetResults()[0].GetNewId() != row || out.GetResults()[1].GetNewId() != ship || out.GetResults()[0].GetError() != nil {
 			t.Fatalf("got %v, error %v", out, err)
 		}
-		leased = append(leased, m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5})...)
+		leased = append(leased, m.Lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5})...)
 	}
-	if got := m.get(ship); got.GetQueue() != "r" || got.GetPriority() != 8 || got.GetTimeoutSeconds() != 7 || len(got.GetErrors()) != 1 {
+	if got := m.Get(ship); got.GetQueue() != "r" || got.GetPriority() != 8 || got.GetTimeoutSeconds() != 7 || len(got.GetErrors()) != 1 {
 		t.Errorf("the corrected step: %v", got)
 	}
-	m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{graph.GetTaskIds()["mail"]}}))
+	m.Must(m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{graph.GetTaskIds()["mail"]}}))
 	for _, l := range leased {
 		if string(l.GetPayload()) != "good" {
 			t.Errorf("runs with %q", l.GetPayload())
 		}
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 	}
 	if len(leased) != 2 {
 		t.Errorf("these ran: %v", leased)
 	}
-	m.until("the next step is ready", func() bool { return m.get(graph.GetTaskIds()["mail"]).GetState() == pb.Task_pending })
-	m.until("the batch calls back", func() bool {
+	m.Until("the next step is ready", func() bool { return m.Get(graph.GetTaskIds()["mail"]).GetState() == pb.Task_pending })
+	m.Until("the batch calls back", func() bool {
 		got := m.batch(b.GetId())
 		return got.GetCompleted() == 1 && got.GetTotal() == 1 && got.GetOnSuccess().GetState() == pb.BatchCallback_enqueued
 	})
@@ -387,18 +388,18 @@ func testCorrectInWorkflowOrBatch(t *testing.T, level memberOption) {
 // Correcting a dead letter fails, and leaves it unchanged, if another task has taken its unique key.
 func TestCorrectWithTakenKey(t *testing.T) { atCorrectionLevels(t, testCorrectWithTakenKey) }
 
-func testCorrectWithTakenKey(t *testing.T, level memberOption) {
+func testCorrectWithTakenKey(t *testing.T, level rpctest.Option) {
 	m := start(t, level)
-	s := m.session("q")
-	dead := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
-	l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-	m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: dead, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
-	m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})
-	out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("x")}}})
+	s := m.Session("q")
+	dead := m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
+	l := m.Lease(&pb.LeaseRequest{SessionId: s})[0]
+	m.Must(m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: dead, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
+	m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})
+	out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("x")}}})
 	if err != nil || codes.Code(out.GetResults()[0].GetError().GetCode()) != codes.AlreadyExists || out.GetResults()[0].GetNewId() != "" {
 		t.Errorf("got %v, error %v", out, err)
 	}
-	if got := m.get(dead); got.GetState() != pb.Task_dead_letter {
+	if got := m.Get(dead); got.GetState() != pb.Task_dead_letter {
 		t.Errorf("the dead letter is %v", got.GetState())
 	}
 }
@@ -420,32 +421,32 @@ func TestReschedule(t *testing.T) {
 			"negative":     {&pb.RescheduleTaskRequest{Id: ids["pending"], DelaySeconds: -1}, codes.InvalidArgument},
 			"no ID":        {&pb.RescheduleTaskRequest{}, codes.InvalidArgument},
 		} {
-			if _, err := m.tasks.RescheduleTask(m.ctx(), c.req); status.Code(err) != c.want {
+			if _, err := m.Tasks.RescheduleTask(m.Ctx(), c.req); status.Code(err) != c.want {
 				t.Errorf("%s: %v, want %v", name, err, c.want)
 			}
 		}
-		if got := m.get(ids["pending"]); got.GetState() != pb.Task_scheduled || got.GetRunAt() == nil {
+		if got := m.Get(ids["pending"]); got.GetState() != pb.Task_scheduled || got.GetRunAt() == nil {
 			t.Errorf("put off: %v", got)
 		}
-		if got := m.get(ids["scheduled"]); got.GetPriority() != 9 {
+		if got := m.Get(ids["scheduled"]); got.GetPriority() != 9 {
 			t.Errorf("preferred: %v", got)
 		}
 	})
 }
 
 func TestInterruptionsAreKept(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		for level, want := range map[uint32]int{task.LevelCorrected: 0, task.SupportedLevel: 5} {
-			m := start(t, withSupportedLevel(level))
-			ids, session := m.enqueue(some(1, "q")...), m.session("q")
+			m := start(t, rpctest.WithSupportedLevel(level))
+			ids, session := m.Enqueue(rpctest.Some(1, "q")...), m.Session("q")
 			var last *pb.Task
 			for range 6 {
-				m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 1})
-				last = m.get(ids[0])
-				m.must(m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids}))
+				m.Lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 1})
+				last = m.Get(ids[0])
+				m.Must(m.Tasks.ResetTasks(m.Ctx(), &pb.ResetTasksRequest{Ids: ids}))
 			}
-			m.cancelAll(ids...)
-			got := m.get(ids[0]).GetInterruptions()
+			m.CancelAll(ids...)
+			got := m.Get(ids[0]).GetInterruptions()
 			if len(got) != want {
 				t.Fatalf("level %d: got %v, want %d interruptions", level, got, want)
 			}

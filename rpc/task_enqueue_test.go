@@ -12,46 +12,40 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
-func (m *member) producer() uint64 {
-	m.t.Helper()
-	out, err := m.tasks.OpenProducer(m.ctx(), &pb.OpenProducerRequest{Name: "test"})
-	m.check(err)
-	return out.GetProducerId()
-}
-
 // count returns the number of tasks that have been enqueued to a queue.
 func (m *member) count(queue string) uint64 {
-	m.t.Helper()
-	out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: queue})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: queue})
+	m.Check(err)
 	return out.GetQueue().GetEnqueuedTotal()
 }
 
 // A request that is sent twice is applied once, even if it is split into several parts.
 func TestRetriedEnqueueIsAppliedOnce(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		producer := m.producer()
+		producer := m.Producer()
 		long := strings.Repeat("r", message.MaxRequestID)
 		for name, identify := range map[string]func(*pb.EnqueueRequest){
 			"producer":        func(r *pb.EnqueueRequest) { r.ProducerId, r.Sequence = producer, 1 },
 			"request":         func(r *pb.EnqueueRequest) { r.RequestId = "request" },
 			"long-request-id": func(r *pb.EnqueueRequest) { r.RequestId = long },
 		} {
-			req := &pb.EnqueueRequest{Tasks: some(5000, name)}
+			req := &pb.EnqueueRequest{Tasks: rpctest.Some(5000, name)}
 			for _, x := range req.Tasks {
 				x.Payload = make([]byte, 300)
 			}
 			identify(req)
 			var ids [2][]string
 			for i := range ids {
-				out, err := m.tasks.Enqueue(m.ctx(), req)
-				m.check(err)
+				out, err := m.Tasks.Enqueue(m.Ctx(), req)
+				m.Check(err)
 				for _, r := range out.GetResults() {
 					if r.GetError() != nil || r.GetTaskId() == "" {
 						t.Fatalf("%s: %v", name, r)
@@ -71,8 +65,8 @@ func TestRetriedEnqueueIsAppliedOnce(t *testing.T) {
 
 func TestEnqueueIdentity(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		producer := m.producer()
-		one := some(1, "q")
+		producer := m.Producer()
+		one := rpctest.Some(1, "q")
 		for name, c := range map[string]struct {
 			req  *pb.EnqueueRequest
 			code codes.Code
@@ -84,18 +78,18 @@ func TestEnqueueIdentity(t *testing.T) {
 			"long request ID":  {&pb.EnqueueRequest{Tasks: one, RequestId: strings.Repeat("r", 65)}, codes.InvalidArgument},
 			"unknown producer": {&pb.EnqueueRequest{Tasks: one, ProducerId: 9999, Sequence: 1}, codes.FailedPrecondition},
 		} {
-			if _, err := m.tasks.Enqueue(m.ctx(), c.req); status.Code(err) != c.code {
+			if _, err := m.Tasks.Enqueue(m.Ctx(), c.req); status.Code(err) != c.code {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		m.must(m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 5, AckedBelow: 5}))
-		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 4})
+		m.Must(m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 5, AckedBelow: 5}))
+		_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 4})
 		if s := status.Convert(err); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "sequence_forgotten" {
 			t.Errorf("a sequence whose response was discarded: %v", err)
 		}
 		// A request ID that another method used is not mistaken for this request's.
-		m.must(m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "q", RequestId: "shared"}))
-		_, err = m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, RequestId: "shared"})
+		m.Must(m.Queues.PauseQueue(m.Ctx(), &pb.PauseQueueRequest{Name: "q", RequestId: "shared"}))
+		_, err = m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: one, RequestId: "shared"})
 		if status.Code(err) != codes.AlreadyExists {
 			t.Errorf("a request ID of another call: %v, want AlreadyExists", err)
 		}
@@ -106,7 +100,7 @@ func TestEnqueueIdentity(t *testing.T) {
 func TestLateRetryIsRejected(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		again := func(request string, ago time.Duration) error {
-			_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: some(1, "q"), RequestId: request, FirstSentAt: timestamppb.New(time.Now().Add(-ago))})
+			_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: rpctest.Some(1, "q"), RequestId: request, FirstSentAt: timestamppb.New(time.Now().Add(-ago))})
 			return err
 		}
 		if err := errors.Join(again("a", 0), again("a", 25*time.Hour), again("b", 23*time.Hour)); err != nil {
@@ -126,10 +120,10 @@ func TestLateRetryIsRejected(t *testing.T) {
 
 func TestUniqueModes(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		first := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
+		first := m.Enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
 		try := func(mode pb.UniqueMode) *pb.EnqueueResult {
-			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "k", UniqueMode: mode}}})
-			m.check(err)
+			out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "k", UniqueMode: mode}}})
+			m.Check(err)
 			return out.GetResults()[0]
 		}
 		for _, mode := range []pb.UniqueMode{pb.UniqueMode_unique_default, pb.UniqueMode_reject} {
@@ -146,7 +140,7 @@ func TestUniqueModes(t *testing.T) {
 		if r.GetError() != nil || r.GetTaskId() == first || r.GetExisting() {
 			t.Errorf("replace: %v", r)
 		}
-		if got := m.get(first); got.GetState() != pb.Task_cancelled || got.GetReason() != "replaced" {
+		if got := m.Get(first); got.GetState() != pb.Task_cancelled || got.GetReason() != "replaced" {
 			t.Errorf("the replaced task: %v", got)
 		}
 	})
@@ -155,12 +149,12 @@ func TestUniqueModes(t *testing.T) {
 // Each child gets the result that matches its parent, which is live, completed, cancelled or missing.
 func TestEnqueueResolvesParents(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("parents")
-		ids := m.enqueue(some(4, "parents")...)
+		s := m.Session("parents")
+		ids := m.Enqueue(rpctest.Some(4, "parents")...)
 		live, done, cancelled := ids[1], ids[0], ids[2]
-		leased := m.lease(&pb.LeaseRequest{SessionId: s})
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: done, Token: leased[0].GetToken()}))
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{cancelled}}))
+		leased := m.Lease(&pb.LeaseRequest{SessionId: s})
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: done, Token: leased[0].GetToken()}))
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{cancelled}}))
 		child := func(parents ...string) *pb.NewTask { return &pb.NewTask{Queue: "q", DependsOn: parents} }
 		req := &pb.EnqueueRequest{
 			Tasks:     []*pb.NewTask{child(live), child(done), child(done, live), child(cancelled), child(task.ID(1 << 40).String()), child()},
@@ -168,8 +162,8 @@ func TestEnqueueResolvesParents(t *testing.T) {
 		}
 		var before []*pb.EnqueueResult
 		for range 2 {
-			out, err := m.tasks.Enqueue(m.ctx(), req)
-			m.check(err)
+			out, err := m.Tasks.Enqueue(m.Ctx(), req)
+			m.Check(err)
 			r := out.GetResults()
 			for i, want := range []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.NotFound, codes.OK} {
 				if codes.Code(r[i].GetError().GetCode()) != want {
@@ -182,7 +176,7 @@ func TestEnqueueResolvesParents(t *testing.T) {
 			before = r
 		}
 		for i, want := range map[int]pb.Task_State{0: pb.Task_blocked, 1: pb.Task_pending, 2: pb.Task_blocked, 5: pb.Task_pending} {
-			if got := m.get(before[i].GetTaskId()); got.GetState() != want {
+			if got := m.Get(before[i].GetTaskId()); got.GetState() != want {
 				t.Errorf("child %d is %v, want %v", i, got.GetState(), want)
 			}
 		}
@@ -212,8 +206,8 @@ func (n *refusingNode) SubmitSeen(timeline uint64, cs []task.Command, urgent boo
 // under a new identity.
 func TestPartlyAppliedEnqueueIsNotRefused(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		parents := m.enqueue(some(1, "parents")...)
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: parents}))
+		parents := m.Enqueue(rpctest.Some(1, "parents")...)
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: parents}))
 		for reason, refusal := range map[string]error{
 			"denied":           fault.New(codes.PermissionDenied, "denied", "the parent has moved"),
 			"invalid":          task.Invalid,
@@ -221,17 +215,17 @@ func TestPartlyAppliedEnqueueIsNotRefused(t *testing.T) {
 			"restored":         task.ErrRestored,
 		} {
 			child := &pb.NewTask{Queue: reason, Dependencies: []*pb.Dependency{{TaskId: parents[0], When: pb.Dependency_any}}}
-			req := &pb.EnqueueRequest{ProducerId: m.producer(), Sequence: 1}
+			req := &pb.EnqueueRequest{ProducerId: m.Producer(), Sequence: 1}
 			for earlierParts, want := range []string{reason, "unknown_outcome"} {
-				req.Tasks = append(some(earlierParts*message.PartTasks, reason), child)
-				refusing := &refusingNode{Node: m.node, accepts: earlierParts + 1, refusal: refusal}
+				req.Tasks = append(rpctest.Some(earlierParts*message.PartTasks, reason), child)
+				refusing := &refusingNode{Node: m.Node, accepts: earlierParts + 1, refusal: refusal}
 				tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: refusing}
-				_, err := tasks.Enqueue(node.BeginCall(m.ctx(), m.node.Timeline()), req)
+				_, err := tasks.Enqueue(node.BeginCall(m.Ctx(), m.Node.Timeline()), req)
 				if got := fault.Reason(fault.Status(err)); got != want {
 					t.Errorf("%s after %d parts: got the reason %q, want %s", reason, earlierParts, got, want)
 				}
 			}
-			m.must(m.tasks.Enqueue(m.ctx(), req))
+			m.Must(m.Tasks.Enqueue(m.Ctx(), req))
 			if got := m.count(reason); got != message.PartTasks+1 {
 				t.Errorf("%s: got %d tasks after the retry, want %d", reason, got, message.PartTasks+1)
 			}
@@ -276,7 +270,7 @@ func TestDebounce(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		bad := func(field string, n *pb.NewTask) {
 			n.Queue, n.UniqueMode = "q", pb.UniqueMode_debounce
-			_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n}})
+			_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n}})
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), field) {
 				t.Errorf("%s: %v", field, err)
 			}
@@ -285,21 +279,21 @@ func TestDebounce(t *testing.T) {
 		bad("delay_seconds", &pb.NewTask{UniqueKey: "k"})
 		bad("unique_window_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 1, UniqueWindowSeconds: 1})
 		bad("debounce_max_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 2, DebounceMaxSeconds: 1})
-		if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", DebounceMaxSeconds: 1}}}); status.Code(err) != codes.InvalidArgument {
+		if _, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", DebounceMaxSeconds: 1}}}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("debounce_max_seconds alone: %v, want InvalidArgument", err)
 		}
 		call := func(payload string) *pb.EnqueueResult {
-			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
+			out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
 				Queue: "q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 3600, DebounceMaxSeconds: 7200, Payload: []byte(payload),
 			}}})
-			m.check(err)
+			m.Check(err)
 			return out.GetResults()[0]
 		}
 		first, second := call("a"), call("b")
 		if first.GetExisting() || !second.GetExisting() || first.GetTaskId() != second.GetTaskId() || second.GetError() != nil {
 			t.Errorf("%v, %v", first, second)
 		}
-		if got := m.get(first.GetTaskId()); string(got.GetPayload()) != "b" || got.GetState() != pb.Task_scheduled {
+		if got := m.Get(first.GetTaskId()); string(got.GetPayload()) != "b" || got.GetState() != pb.Task_scheduled {
 			t.Errorf("got %v", got)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -57,29 +58,29 @@ func TestSiftedEqualityAgreesWithCEL(t *testing.T) {
 			for range n {
 				task := equalityTask(random)
 				if task.GetUniqueKey() != "" { // the key must be free again before the next task uses it
-					m.cancelAll(m.enqueue(task)...)
+					m.CancelAll(m.Enqueue(task)...)
 					continue
 				}
 				tasks = append(tasks, task)
 			}
-			batch := m.enqueue(tasks...)
-			m.cancelAll(batch...)
+			batch := m.Enqueue(tasks...)
+			m.CancelAll(batch...)
 			ids = append(ids, batch...)
 		}
 		finish(1200)
-		m.delete(ids[300:850]...)
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
-		m.delete(ids[:20]...)
+		m.Delete(ids[300:850]...)
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.Delete(ids[:20]...)
 		finish(40)
 
 		cancelled := []pb.Task_State{pb.Task_cancelled}
 		list := func(where string, newest bool) []string {
-			return m.all(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: newest, Limit: uint32(2 + random.IntN(20))})
+			return m.ListAll(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: newest, Limit: uint32(2 + random.IntN(20))})
 		}
 		count := func(where string) [2]uint64 {
 			selection := &pb.Selection{Where: where, States: cancelled}
-			out, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection})
-			m.check(err)
+			out, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection})
+			m.Check(err)
 			return [2]uint64{out.GetMatched(), out.GetVisited()}
 		}
 
@@ -108,10 +109,10 @@ func TestSiftedEqualityAgreesWithCEL(t *testing.T) {
 
 		const customer = `fair_key == "7"`
 		want := list("!("+customer+")", false)
-		m.must(m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
+		m.Must(m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
 			Action: pb.Operation_delete, Selection: &pb.Selection{Where: customer, States: cancelled},
 		}))
-		m.until("the deletion", func() bool { return len(list(customer+" || false", false)) == 0 })
+		m.Until("the deletion", func() bool { return len(list(customer+" || false", false)) == 0 })
 		if got := list("", false); !slices.Equal(got, want) {
 			t.Errorf("after the deletion, %d tasks are left, want %d", len(got), len(want))
 		}
@@ -119,22 +120,22 @@ func TestSiftedEqualityAgreesWithCEL(t *testing.T) {
 }
 
 func TestEqualityDoesNotDecodeOtherTasks(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t)
-		tasks := some(5000, "q")
+		tasks := rpctest.Some(5000, "q")
 		for _, n := range tasks {
 			n.Payload = []byte(`{"order":"M\u00fcller"}`)
 		}
-		m.cancelAll(m.enqueue(tasks...)...)
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.CancelAll(m.Enqueue(tasks...)...)
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
 
 		cancelled := []pb.Task_State{pb.Task_cancelled}
 		for _, where := range []string{`labels.order == "4711"`, `priority < 9 && unique_key == "4711"`, `payload.order == "4711"`} {
 			count := &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: &pb.Selection{Where: where, States: cancelled}}
 			for name, request := range map[string]func(){
-				"oldest first": func() { m.all(&pb.ListTasksRequest{States: cancelled, Where: where}) },
-				"newest first": func() { m.all(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: true}) },
-				"count":        func() { m.must(m.operations().CountOperation(m.ctx(), count)) },
+				"oldest first": func() { m.ListAll(&pb.ListTasksRequest{States: cancelled, Where: where}) },
+				"newest first": func() { m.ListAll(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: true}) },
+				"count":        func() { m.Must(m.Operations().CountOperation(m.Ctx(), count)) },
 			} {
 				if allocations := testing.AllocsPerRun(2, request); allocations > float64(len(tasks)) {
 					t.Errorf("%s, %s: %v allocations for %d tasks", where, name, allocations, len(tasks))

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -16,8 +17,8 @@ func TestExplain(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		explain := func(id string) *pb.ExplainTaskResponse {
 			t.Helper()
-			out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
-			m.check(err)
+			out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+			m.Check(err)
 			if !strings.HasPrefix(out.GetSummary(), "Task "+id) || !strings.HasSuffix(out.GetSummary(), ".") || strings.Contains(out.GetSummary(), "\n") {
 				t.Errorf("summary %q", out.GetSummary())
 			}
@@ -47,35 +48,35 @@ func TestExplain(t *testing.T) {
 		}
 		check(each["pending"], "workers_busy")
 
-		lonely := m.enqueue(some(3, "lonely")...)
+		lonely := m.Enqueue(rpctest.Some(3, "lonely")...)
 		check(lonely[0], "no_worker")
-		h := hello("lonely")
+		h := rpctest.Hello("lonely")
 		h.Worker.Kinds = []string{"other"}
-		picky := m.work(h, 5)
+		picky := m.Work(h, 5)
 		check(lonely[0], "no_worker_for_kind")
-		m.work(hello("lonely"), 0)
+		m.Work(rpctest.Hello("lonely"), 0)
 		check(lonely[0], "workers_busy")
 		check(lonely[2], "waits_for_turn", "workers_busy")
 		if r := explain(lonely[2]).GetReasons()[0]; r.GetPosition() != 2 {
 			t.Errorf("position %d, want 2", r.GetPosition())
 		}
-		m.must(m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "lonely"}))
+		m.Must(m.Queues.PauseQueue(m.Ctx(), &pb.PauseQueueRequest{Name: "lonely"}))
 		check(lonely[0], "queue_paused")
-		child := m.enqueue(&pb.NewTask{Queue: "lonely", DependsOn: lonely[:2]})[0]
+		child := m.Enqueue(&pb.NewTask{Queue: "lonely", DependsOn: lonely[:2]})[0]
 		check(child, "blocked")
 
-		failing := m.enqueue(&pb.NewTask{Queue: "lonely", Kind: "other"})[0]
-		m.must(m.queues.ResumeQueue(m.ctx(), &pb.ResumeQueueRequest{Name: "lonely"}))
-		picky.until(func() bool { return len(picky.tasks) == 1 })
-		picky.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
-			TaskId: failing, Token: picky.tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "flaky", RetryAfterSeconds: 60}},
+		failing := m.Enqueue(&pb.NewTask{Queue: "lonely", Kind: "other"})[0]
+		m.Must(m.Queues.ResumeQueue(m.Ctx(), &pb.ResumeQueueRequest{Name: "lonely"}))
+		picky.Until(func() bool { return len(picky.Tasks) == 1 })
+		picky.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
+			TaskId: failing, Token: picky.Tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "flaky", RetryAfterSeconds: 60}},
 		}}})
-		picky.until(func() bool { return len(picky.acked) == 1 })
+		picky.Until(func() bool { return len(picky.Acked) == 1 })
 		check(failing, "retry_backoff")
 		if s := explain(failing).GetSummary(); !strings.Contains(s, "flaky") || !strings.Contains(s, "once") {
 			t.Errorf("the retried task's summary: %s", s)
 		}
-		_, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: task.ID(1 << 50).String()})
+		_, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: task.ID(1 << 50).String()})
 		if status.Code(err) != codes.NotFound {
 			t.Errorf("a task that isn't there: %v, want NotFound", err)
 		}
@@ -89,27 +90,27 @@ func TestExplainOrdered(t *testing.T) {
 		ordered := func(kind string) *pb.NewTask {
 			return &pb.NewTask{Queue: "q", Kind: kind, SingletonKey: "s", Ordered: true, Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}}
 		}
-		ids := m.enqueue(ordered("a"), ordered("a"), ordered("b"))
+		ids := m.Enqueue(ordered("a"), ordered("a"), ordered("b"))
 		reason := func(id string) *pb.Reason {
 			t.Helper()
-			out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
-			m.check(err)
+			out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+			m.Check(err)
 			return out.GetReasons()[0]
 		}
 		if r := reason(ids[2]); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]+" has the same ordered singleton key \"s\" and is ahead of it") {
 			t.Errorf("after an older task of another kind: %v", r)
 		}
-		w := m.work(hello("q"), 10)
-		w.until(func() bool { return len(w.tasks) == 1 })
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: w.tasks[0].GetId(), Token: w.tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "oops"}}}}})
-		m.until("the failure", func() bool { return reason(ids[0]).GetCode() == "retry_backoff" })
+		w := m.Work(rpctest.Hello("q"), 10)
+		w.Until(func() bool { return len(w.Tasks) == 1 })
+		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: w.Tasks[0].GetId(), Token: w.Tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "oops"}}}}})
+		m.Until("the failure", func() bool { return reason(ids[0]).GetCode() == "retry_backoff" })
 		for _, id := range ids[1:] {
 			if r := reason(id); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]) || !r.GetUntil().AsTime().After(time.Now()) {
 				t.Errorf("after a task that backs off: %v", r)
 			}
 		}
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids[:1]}))
-		w.until(func() bool { return len(w.tasks) == 2 && w.tasks[1].GetId() == ids[1] })
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids[:1]}))
+		w.Until(func() bool { return len(w.Tasks) == 2 && w.Tasks[1].GetId() == ids[1] })
 	})
 }
 
@@ -126,13 +127,13 @@ func TestExplainFollowsTheSchedulingSettings(t *testing.T) {
 		"begun first":  {&pb.QueueSettings{BegunFirst: new(true)}, "woken tasks go before the backlog", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				m := start(t, withSlowLog)
-				m.set("q", tt.settings)
-				m.enqueue(some(3, "q")...)
-				l := m.leaseNext(m.session("q"))
-				m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
-				ids := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"})
+				m.SetQueue("q", tt.settings)
+				m.Enqueue(rpctest.Some(3, "q")...)
+				l := m.LeaseNext(m.Session("q"))
+				m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
+				ids := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"})
 
 				got := m.firstReason(ids[1])
 				if !strings.Contains(got.GetMessage(), tt.says) || (got.GetUntil() != nil) != tt.estimates {
@@ -145,21 +146,21 @@ func TestExplainFollowsTheSchedulingSettings(t *testing.T) {
 
 // The recent pace says nothing about a task that must wait until the rate has covered a large cost.
 func TestExplainEstimatesNoStartBeforeTheRateAllowsIt(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withTTL(time.Hour))
-		m.cancelAll(m.enqueue(some(10, "q")...)...)
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithTTL(time.Hour))
+		m.CancelAll(m.Enqueue(rpctest.Some(10, "q")...)...)
 		time.Sleep(time.Second)
-		session := m.session("q")
-		m.enqueue(&pb.NewTask{Queue: "q", Cost: new(uint32(100_000))})
-		last := m.enqueue(some(2, "q")...)[1]
-		m.must(m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{
+		session := m.Session("q")
+		m.Enqueue(&pb.NewTask{Queue: "q", Cost: new(uint32(100_000))})
+		last := m.Enqueue(rpctest.Some(2, "q")...)[1]
+		m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{
 			Name: "q", Settings: &pb.QueueSettings{Rate: &pb.Rate{Tasks: 90, PerSeconds: 60}},
 		}))
 		m.expectExplanation(last, "at the recent rate")
 
-		m.leaseNext(session)
-		out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: last})
-		m.check(err)
+		m.LeaseNext(session)
+		out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: last})
+		m.Check(err)
 		if text := out.String(); !strings.Contains(text, "(cost)") || strings.Contains(text, "at the recent rate") {
 			t.Errorf("got %s, want the wait for the cost and no estimate", text)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -12,27 +13,27 @@ import (
 func TestImportKeepsTheHolderOfAnOrderedKey(t *testing.T) {
 	for name, interrupt := range map[string]func(*member, *pb.LeasedTask){
 		"running":  func(*member, *pb.LeasedTask) {},
-		"retrying": func(m *member, l *pb.LeasedTask) { m.failWith(l, "no") },
-		"snoozed":  func(m *member, l *pb.LeasedTask) { m.postpone(l, time.Second, "") },
+		"retrying": func(m *member, l *pb.LeasedTask) { m.FailWith(l, "no") },
+		"snoozed":  func(m *member, l *pb.LeasedTask) { m.Postpone(l, time.Second, "") },
 		"suspended": func(m *member, l *pb.LeasedTask) {
-			m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_signal, Name: "approval"})
+			m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_signal, Name: "approval"})
 			m.suspendAll(l)
 		},
 	} {
 		for level, first := range map[uint32]int{10: 0, 11: 1} {
 			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
-				simulate(t, func(t *testing.T) {
+				rpctest.Simulate(t, func(t *testing.T) {
 					from := start(t)
-					to := start(t, withSupportedLevel(level))
+					to := start(t, rpctest.WithSupportedLevel(level))
 					ordered := &pb.NewTask{Queue: "q", SingletonKey: "k", Ordered: true}
-					ids := from.enqueue(ordered, ordered)
-					session := from.session("q")
-					from.kill(from.leaseNext(session), "no")
-					interrupt(from, from.leaseNext(session))
+					ids := from.Enqueue(ordered, ordered)
+					session := from.Session("q")
+					from.Kill(from.LeaseNext(session), "no")
+					interrupt(from, from.LeaseNext(session))
 					from.retryOne(ids[0])
 
-					imported := to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{from.get(ids[0]), from.get(ids[1])}})
-					if got := to.leaseNext(to.session("q")).GetId(); got != imported[first].GetId() {
+					imported := to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{from.Get(ids[0]), from.Get(ids[1])}})
+					if got := to.LeaseNext(to.Session("q")).GetId(); got != imported[first].GetId() {
 						t.Errorf("task %s ran first, want element %d of %v", got, first, imported)
 					}
 				})

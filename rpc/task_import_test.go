@@ -13,27 +13,16 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 func (m *member) importTasks(req *pb.ImportTasksRequest) []*pb.ImportResult {
-	m.t.Helper()
-	out, err := m.tasks.ImportTasks(m.ctx(), req)
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Tasks.ImportTasks(m.Ctx(), req)
+	m.Check(err)
 	return out.GetResults()
-}
-
-func (m *member) delete(ids ...string) {
-	m.t.Helper()
-	out, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids})
-	m.check(err)
-	for _, r := range out.GetResults() {
-		if r.GetError() != nil {
-			m.t.Fatal(r)
-		}
-	}
 }
 
 // importReasons returns the error reason of each result, or "" if its task was imported.
@@ -53,18 +42,18 @@ func TestImportIsExact(t *testing.T) {
 			TraceContext: "00-1-2-01", Backoff: &pb.Backoff{InitialSeconds: 2, MaximumSeconds: 60, Multiplier: 1.5},
 			SingletonKey: "s", StickyKey: "st", Require: map[string]string{"zone": "x"},
 		}
-		parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
+		parent := m.Enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
 		child := &pb.NewTask{
 			Queue: "q", Kind: "child", Dependencies: []*pb.Dependency{{TaskId: parent, When: pb.Dependency_any}}, OnParentFailure: pb.ParentFailure_cancel,
 		}
-		ids := append(m.enqueue(rich, child), m.oneOfEach()["dead"])
+		ids := append(m.Enqueue(rich, child), m.oneOfEach()["dead"])
 		before := map[string]*pb.Task{}
 		var tasks []*pb.Task
 		for _, id := range ids {
-			before[id] = m.get(id)
+			before[id] = m.Get(id)
 			tasks = append(tasks, before[id])
 		}
-		m.delete(ids...)
+		m.Delete(ids...)
 		for range 2 { // the retry gets the recorded response
 			for i, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, RequestId: "import"}) {
 				if r.GetError() != nil || r.GetId() != ids[i] || r.GetState() != tasks[i].GetState() {
@@ -74,7 +63,7 @@ func TestImportIsExact(t *testing.T) {
 		}
 		for id, want := range before {
 			want.Token, want.StartedAt = 0, nil // these belonged to its former lease
-			if got := m.get(id); !proto.Equal(got, want) {
+			if got := m.Get(id); !proto.Equal(got, want) {
 				t.Errorf("put back:\n got %v\nwant %v", got, want)
 			}
 		}
@@ -103,14 +92,14 @@ func TestImportStates(t *testing.T) {
 		if strings.Join(dry, " ") != want {
 			t.Fatalf("dry run: %q", dry)
 		}
-		if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: all[0].GetId()}); status.Code(err) != codes.NotFound {
+		if _, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: all[0].GetId()}); status.Code(err) != codes.NotFound {
 			t.Fatalf("a dry run changes something: %v, want NotFound", err)
 		}
 		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all})); strings.Join(got, " ") != want {
 			t.Fatalf("%q", got)
 		}
 		for id, attempt := range map[int]uint32{11: 3, 12: 3, 13: 2, 16: 3} {
-			got := m.get(task.ID(id).String())
+			got := m.Get(task.ID(id).String())
 			state := pb.Task_pending
 			if id == 16 {
 				state = pb.Task_dead_letter
@@ -123,10 +112,10 @@ func TestImportStates(t *testing.T) {
 		if got := importReasons(rerun); strings.Join(got, "") != "" {
 			t.Fatalf("rerun: %v", rerun)
 		}
-		if got := m.get(all[3].GetId()); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 || got.GetRetryCount() != 0 {
+		if got := m.Get(all[3].GetId()); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 || got.GetRetryCount() != 0 {
 			t.Fatalf("rerun: %v", got)
 		}
-		if next := m.enqueue(&pb.NewTask{Queue: "q"})[0]; next <= all[5].GetId() {
+		if next := m.Enqueue(&pb.NewTask{Queue: "q"})[0]; next <= all[5].GetId() {
 			t.Fatalf("a new task has the ID %s, below imported ones", next)
 		}
 	})
@@ -136,13 +125,13 @@ func TestImportStates(t *testing.T) {
 func TestImportConflicts(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		ids := m.oneOfEach()
-		parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
-		m.enqueue(&pb.NewTask{Queue: "each", DependsOn: []string{parent}}, &pb.NewTask{Queue: "other", UniqueKey: "k"})
+		parent := m.Enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
+		m.Enqueue(&pb.NewTask{Queue: "each", DependsOn: []string{parent}}, &pb.NewTask{Queue: "other", UniqueKey: "k"})
 		var tasks []*pb.Task
 		for _, id := range []string{ids["pending"], ids["scheduled"], ids["dead"], ids["running"], ids["completed"], ids["cancelled"], parent} {
 			tasks = append(tasks, &pb.Task{Id: id, Queue: "again", State: pb.Task_pending, Payload: []byte("again")})
 		}
-		holder := m.enqueue(&pb.NewTask{Queue: "other", UniqueKey: "l"})[0]
+		holder := m.Enqueue(&pb.NewTask{Queue: "other", UniqueKey: "l"})[0]
 		tasks = append(tasks, &pb.Task{Id: task.ID(1000).String(), Queue: "other", State: pb.Task_pending, UniqueKey: "l"},
 			&pb.Task{Id: task.ID(1 << 60).String(), Queue: "other", State: pb.Task_pending})
 		results := m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, OnConflict: pb.ImportTasksRequest_replace})
@@ -154,7 +143,7 @@ func TestImportConflicts(t *testing.T) {
 			t.Fatalf("what is in the way: %v", results)
 		}
 		for _, name := range []string{"pending", "scheduled", "dead"} {
-			if got := m.get(ids[name]); got.GetQueue() != "again" || got.GetState() != pb.Task_pending || string(got.GetPayload()) != "again" {
+			if got := m.Get(ids[name]); got.GetQueue() != "again" || got.GetState() != pb.Task_pending || string(got.GetPayload()) != "again" {
 				t.Errorf("replaced %s: %v", name, got)
 			}
 		}
@@ -164,22 +153,22 @@ func TestImportConflicts(t *testing.T) {
 // TestImportParentAndChild imports a parent and its child, with the child listed first.
 func TestImportParentAndChild(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		parent := m.enqueue(&pb.NewTask{Queue: "q", Kind: "parent"})[0]
-		child := m.enqueue(&pb.NewTask{Queue: "q", Kind: "child", DependsOn: []string{parent}})[0]
-		tasks := []*pb.Task{m.get(child), m.get(parent)}
-		m.delete(child, parent)
+		parent := m.Enqueue(&pb.NewTask{Queue: "q", Kind: "parent"})[0]
+		child := m.Enqueue(&pb.NewTask{Queue: "q", Kind: "child", DependsOn: []string{parent}})[0]
+		tasks := []*pb.Task{m.Get(child), m.Get(parent)}
+		m.Delete(child, parent)
 		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks[:1]})); got[0] != "parent_missing" {
 			t.Fatalf("a child without its parent: %v", got)
 		}
 		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks})); strings.Join(got, "") != "" {
 			t.Fatal(got)
 		}
-		leased := m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 2})
+		leased := m.Lease(&pb.LeaseRequest{SessionId: m.Session("q"), MaxTasks: 2})
 		if len(leased) != 1 || leased[0].GetId() != parent {
 			t.Fatalf("leased: %v", leased)
 		}
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: parent, Token: leased[0].GetToken()}))
-		m.until("the child is pending", func() bool { return m.get(child).GetState() == pb.Task_pending })
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: parent, Token: leased[0].GetToken()}))
+		m.Until("the child is pending", func() bool { return m.Get(child).GetState() == pb.Task_pending })
 	})
 }
 
@@ -195,7 +184,7 @@ func TestConcurrentImportsImportEachTaskOnce(t *testing.T) {
 		back := make([]int, callers)
 		for c := range callers {
 			wg.Go(func() {
-				out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
+				out, err := m.Tasks.ImportTasks(m.Ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
 				if err != nil {
 					t.Error(err)
 					return
@@ -249,7 +238,7 @@ func TestInvalidImportsAreRejected(t *testing.T) {
 			"tasks[1].id":                           {Tasks: append(good(func(*pb.Task) {}), &pb.Task{})},
 			"enqueued_at must be between the years": {Tasks: good(func(t *pb.Task) { t.EnqueuedAt = &timestamppb.Timestamp{Seconds: -1} })},
 		} {
-			_, err := m.tasks.ImportTasks(m.ctx(), req)
+			_, err := m.Tasks.ImportTasks(m.Ctx(), req)
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 				t.Errorf("want %q, got %v", want, err)
 			}
@@ -260,11 +249,11 @@ func TestInvalidImportsAreRejected(t *testing.T) {
 // TestImportOfIDsThatFollowTheClock imports into a cluster that has been idle for a day. One task is from a cluster that elected a leader
 // just now, and the other from a cluster whose clock was once years ahead.
 func TestImportOfIDsThatFollowTheClock(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		var offset atomic.Int64
 		offset.Store(int64(20 * 365 * 24 * time.Hour)) // IDs of the year 2000 would be in the range of alternative IDs
 		clock := func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
-		m := start(t, func(n *raftfsm.Config, c *Config) { n.Now, c.Now = clock, clock })
+		m := start(t, func(c *rpctest.Config) { c.Node.Now, c.Now = clock, clock })
 		idAt := func(at time.Time) string { return task.ID(at.Unix() << 20).String() }
 		offset.Add(int64(24 * time.Hour))
 		now := clock()
@@ -288,18 +277,18 @@ func TestImportOfIDsThatFollowTheClock(t *testing.T) {
 // and dependencies must be preserved. A second import must recognize every task, whatever has happened to it or to the task that had its
 // ID.
 func TestImportFromAnotherCluster(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		from, to := start(t, idsFromOne), start(t, idsFromOne)
 		later := func(kind string, more ...string) *pb.NewTask {
 			return &pb.NewTask{Queue: "q", Kind: kind, DelaySeconds: 3600, DependsOn: more}
 		}
-		own := to.enqueue(later("own"), later("own"), later("own"), later("own"), later("own"), later("own"))
-		parent := from.enqueue(later("parent"))[0]
-		ids := append(from.enqueue(later("child", parent), later("child", parent)), parent)
+		own := to.Enqueue(later("own"), later("own"), later("own"), later("own"), later("own"), later("own"))
+		parent := from.Enqueue(later("parent"))[0]
+		ids := append(from.Enqueue(later("child", parent), later("child", parent)), parent)
 		ids = append(ids, from.oneOfEach()["dead"])
 		var tasks []*pb.Task
 		for _, id := range ids {
-			tasks = append(tasks, from.get(id))
+			tasks = append(tasks, from.Get(id))
 		}
 		dry := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks, DryRun: true})
 		if got := strings.Join(importReasons(dry), " "); got != "parent_missing parent_missing  " || dry[0].GetMissingParentIds()[0] != parent {
@@ -323,7 +312,7 @@ func TestImportFromAnotherCluster(t *testing.T) {
 		take(tasks[:1], "parent_missing")
 		take(tasks[:2], " ", &pb.ImportTasksRequest_Parent{Id: parent, EnqueuedAt: tasks[2].GetEnqueuedAt()})
 		for i, id := range own {
-			if got := to.get(id); got.GetKind() != "own" {
+			if got := to.Get(id); got.GetKind() != "own" {
 				t.Errorf("the cluster's own task %d is %v", i, got)
 			}
 		}
@@ -332,7 +321,7 @@ func TestImportFromAnotherCluster(t *testing.T) {
 			if id := moved[here]; id != "" {
 				here = id
 			}
-			got := to.get(here)
+			got := to.Get(here)
 			if got.GetKind() != was.GetKind() || got.GetState() != was.GetState() || i < 2 && got.GetDependsOn()[0] != moved[parent] {
 				t.Errorf("%v has become %v", was, got)
 			}
@@ -342,14 +331,14 @@ func TestImportFromAnotherCluster(t *testing.T) {
 		}
 
 		// End the child and delete the task that had its ID. A second import must still create no duplicates.
-		from.must(to.tasks.CancelTasks(to.ctx(), &pb.CancelTasksRequest{Ids: []string{moved[ids[0]], ids[0]}}))
-		to.delete(ids[0], parent)
+		from.Must(to.Tasks.CancelTasks(to.Ctx(), &pb.CancelTasksRequest{Ids: []string{moved[ids[0]], ids[0]}}))
+		to.Delete(ids[0], parent)
 		before := to.count("q")
 		again := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks})
 		if got := strings.Join(importReasons(again), " "); got != "task_exists task_exists task_exists task_exists" || to.count("q") != before {
 			t.Errorf("once more: %q: %v", got, again)
 		}
-		if next := to.enqueue(later("own"))[0]; next <= moved[parent] {
+		if next := to.Enqueue(later("own"))[0]; next <= moved[parent] {
 			t.Errorf("a new task has the ID %s, below imported ones", next)
 		}
 	})
@@ -370,7 +359,7 @@ func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
 						EnqueuedAt: &timestamppb.Timestamp{Seconds: int64(1000 + c)},
 					})
 				}
-				out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
+				out, err := m.Tasks.ImportTasks(m.Ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
 				if err != nil || strings.Join(importReasons(out.GetResults()), "") != "" {
 					t.Errorf("cluster %d: %v, %v", c, err, importReasons(out.GetResults()))
 				}
@@ -378,7 +367,7 @@ func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
 		}
 		wg.Go(func() {
 			for range n {
-				m.enqueue(&pb.NewTask{Queue: "q"})
+				m.Enqueue(&pb.NewTask{Queue: "q"})
 			}
 		})
 		wg.Wait()
@@ -391,8 +380,8 @@ func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
 // TestImportWarnsOfExpiredDeadLetters checks that exactly the tasks with a warning are then deleted.
 func TestImportWarnsOfExpiredDeadLetters(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		_, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "brief", Settings: &pb.QueueSettings{DeadLetterRetentionSeconds: 60}})
-		m.check(err)
+		_, err := m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "brief", Settings: &pb.QueueSettings{DeadLetterRetentionSeconds: 60}})
+		m.Check(err)
 		old := timestamppb.New(time.Now().Add(-time.Minute))
 		const expired = 2 // the first tasks
 		tasks := []*pb.Task{
@@ -419,7 +408,7 @@ func TestImportWarnsOfExpiredDeadLetters(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		for i := range tasks {
-			_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: tasks[i].GetId()})
+			_, err := m.Tasks.GetTask(m.Ctx(), &pb.GetTaskRequest{Id: tasks[i].GetId()})
 			if deleted := status.Code(err) == codes.NotFound; deleted != (i < expired) {
 				t.Errorf("task %d: got %v", i, err)
 			}

@@ -8,36 +8,15 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// all returns the task IDs on all pages of a list.
-func (m *member) all(req *pb.ListTasksRequest) (ids []string) {
-	m.t.Helper()
-	req = proto.Clone(req).(*pb.ListTasksRequest)
-	for range 1000 {
-		out, err := m.tasks.ListTasks(m.ctx(), req)
-		m.check(err)
-		if len(out.GetTasks()) > int(req.GetLimit()) && req.GetLimit() > 0 {
-			m.t.Fatalf("a page of %d tasks, at most %d were asked for", len(out.GetTasks()), req.GetLimit())
-		}
-		for _, t := range out.GetTasks() {
-			ids = append(ids, t.GetId())
-		}
-		if req.Cursor = out.GetNextCursor(); req.Cursor == "" {
-			return ids
-		}
-	}
-	m.t.Fatal("the list doesn't end")
-	return nil
-}
 
 func TestListTasks(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		each := m.oneOfEach()
-		other := m.enqueue(some(25, "other")...)
+		other := m.Enqueue(rpctest.Some(25, "other")...)
 		list := func(names ...string) (ids []string) {
 			for _, n := range names {
 				ids = append(ids, each[n])
@@ -60,12 +39,12 @@ func TestListTasks(t *testing.T) {
 			"fresh":     {&pb.ListTasksRequest{OlderThanSeconds: 3600}, nil},
 			"stale":     {&pb.ListTasksRequest{Queue: "other", Stale: true, Limit: 10}, other},
 		} {
-			if got := m.all(c.req); fmt.Sprint(got) != fmt.Sprint(c.want) {
+			if got := m.ListAll(c.req); fmt.Sprint(got) != fmt.Sprint(c.want) {
 				t.Errorf("%s: %v, want %v", name, got, c.want)
 			}
 		}
-		m.until("running for a while", func() bool {
-			return len(m.all(&pb.ListTasksRequest{OlderThanSeconds: 0.05})) == 1
+		m.Until("running for a while", func() bool {
+			return len(m.ListAll(&pb.ListTasksRequest{OlderThanSeconds: 0.05})) == 1
 		})
 	})
 }
@@ -73,23 +52,23 @@ func TestListTasks(t *testing.T) {
 // Finished tasks are listed with their payloads and results, whether they are still in memory or on disk.
 func TestListFinished(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("q")
+		s := m.Session("q")
 		var want []string
 		for round := range 4 {
-			want = append(want, m.enqueue(some(50, "q")...)...)
-			for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 50}) {
-				m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("r")}))
+			want = append(want, m.Enqueue(rpctest.Some(50, "q")...)...)
+			for _, l := range m.Lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 50}) {
+				m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("r")}))
 			}
 			if round == 1 {
-				before := m.node.Status().DurableIndex
-				m.until("a checkpoint", func() bool { return m.node.Status().DurableIndex > before })
+				before := m.Node.Status().DurableIndex
+				m.Until("a checkpoint", func() bool { return m.Node.Status().DurableIndex > before })
 			}
 		}
 		req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Queue: "q", Limit: 30}
-		if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
+		if got := m.ListAll(req); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%d tasks, want %d", len(got), len(want))
 		}
-		out, err := m.tasks.ListTasks(m.ctx(), req)
+		out, err := m.Tasks.ListTasks(m.Ctx(), req)
 		if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 0" || string(out.GetTasks()[0].GetResult()) != "r" {
 			t.Errorf("got %v, error %v", out.GetTasks()[0], err)
 		}
@@ -99,14 +78,14 @@ func TestListFinished(t *testing.T) {
 // Finished tasks are found after a long run of deleted tasks that are still on disk.
 func TestListSkipsDeletedTasks(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		ids := m.enqueue(some(700, "q")...)
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}))
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
-		m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[:600]}))
+		ids := m.Enqueue(rpctest.Some(700, "q")...)
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids}))
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: ids[:600]}))
 		req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, Queue: "q", Limit: 1000}
 		for _, where := range []string{"", `queue == "q"`} {
 			req.Where = where
-			if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(ids[600:]) {
+			if got := m.ListAll(req); fmt.Sprint(got) != fmt.Sprint(ids[600:]) {
 				t.Errorf("where %q: %d tasks, want 100", where, len(got))
 			}
 		}
@@ -117,9 +96,9 @@ func TestListSkipsDeletedTasks(t *testing.T) {
 func TestListOfLargeTasksIsPaged(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for range 20 {
-			m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 250<<10)})
+			m.Enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 250<<10)})
 		}
-		if got := m.all(&pb.ListTasksRequest{Queue: "q", Limit: 1000}); len(got) != 20 {
+		if got := m.ListAll(&pb.ListTasksRequest{Queue: "q", Limit: 1000}); len(got) != 20 {
 			t.Errorf("%d tasks, want 20", len(got))
 		}
 	})
@@ -127,9 +106,9 @@ func TestListOfLargeTasksIsPaged(t *testing.T) {
 
 func TestInvalidListsAreRejected(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(some(5, "q")...)
-		out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Limit: 2})
-		m.check(err)
+		m.Enqueue(rpctest.Some(5, "q")...)
+		out, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{Limit: 2})
+		m.Check(err)
 		for name, req := range map[string]*pb.ListTasksRequest{
 			"limit":          {Limit: 1001},
 			"queue":          {Queue: "?"},
@@ -141,7 +120,7 @@ func TestInvalidListsAreRejected(t *testing.T) {
 			"old finished":   {OlderThanSeconds: 5, States: []pb.Task_State{pb.Task_completed}},
 			"negative age":   {OlderThanSeconds: -5},
 		} {
-			if _, err := m.tasks.ListTasks(m.ctx(), req); status.Code(err) != codes.InvalidArgument {
+			if _, err := m.Tasks.ListTasks(m.Ctx(), req); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%s: %v, want InvalidArgument", name, err)
 			}
 		}
@@ -151,18 +130,18 @@ func TestInvalidListsAreRejected(t *testing.T) {
 // TestFilteredListHasPosition checks that a filtered page has a position, and that a watch from it misses no later event.
 func TestFilteredListHasPosition(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(some(5, "q")...)
+		m.Enqueue(rpctest.Some(5, "q")...)
 		for _, states := range [][]pb.Task_State{nil, {pb.Task_completed}} {
-			out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Queue: "q", Where: `priority >= 0`, States: states})
+			out, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{Queue: "q", Where: `priority >= 0`, States: states})
 			if err != nil || out.GetPosition() == "" {
 				t.Fatalf("the position of a filtered list is %q, %v", out.GetPosition(), err)
 			}
-			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-			stream, err := pb.NewWatchServiceClient(m.conn).Watch(m.ctx(), &pb.WatchRequest{Queue: "q", After: out.GetPosition()})
-			m.check(err)
+			id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
+			stream, err := pb.NewWatchServiceClient(m.Conn).Watch(m.Ctx(), &pb.WatchRequest{Queue: "q", After: out.GetPosition()})
+			m.Check(err)
 			for seen := false; !seen; {
 				message, err := stream.Recv()
-				m.check(err)
+				m.Check(err)
 				for _, e := range message.GetEvents() {
 					seen = seen || e.GetTaskId() == id
 				}
@@ -175,11 +154,11 @@ func TestFilteredListHasPosition(t *testing.T) {
 func TestFilteredListOfBatch(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		b := m.createBatch(&pb.CreateBatchRequest{})
-		ids := m.enqueue(
+		ids := m.Enqueue(
 			&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId(), Priority: new(uint32(9))},
 			&pb.NewTask{Queue: "q", Priority: new(uint32(9))},
 		)
-		got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Where: "priority == 9"})
+		got := m.ListAll(&pb.ListTasksRequest{BatchId: b.GetId(), Where: "priority == 9"})
 		if fmt.Sprint(got) != fmt.Sprint(ids[1:2]) {
 			t.Errorf("the batch's tasks of priority 9 are %v, want %v", got, ids[1:2])
 		}
@@ -189,15 +168,15 @@ func TestFilteredListOfBatch(t *testing.T) {
 // TestListEndsInTime checks that a page that runs out of time returns a cursor for the rest.
 func TestListEndsInTime(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		ids := m.enqueue(some(200, "q")...)
+		ids := m.Enqueue(rpctest.Some(200, "q")...)
 		l, err := newListing(&pb.ListTasksRequest{Where: "priority >= 0", Limit: 1000})
-		m.check(err)
+		m.Check(err)
 		p := &page{listing: l, until: time.Now().Add(-time.Nanosecond)}
-		m.check(p.readWhere(m.ctx(), m.node, false))
+		m.Check(p.readWhere(m.Ctx(), m.Node, false))
 		if len(p.tasks) == 0 || len(p.tasks) == len(ids) || p.next == "" || p.seen == 0 {
 			t.Fatalf("found %d tasks, looked at %d, next %q: want a part of them, and a cursor", len(p.tasks), p.seen, p.next)
 		}
-		if got := m.all(&pb.ListTasksRequest{Where: l.filter.String(), Cursor: p.next}); !slices.Equal(got, ids[len(p.tasks):]) {
+		if got := m.ListAll(&pb.ListTasksRequest{Where: l.filter.String(), Cursor: p.next}); !slices.Equal(got, ids[len(p.tasks):]) {
 			t.Errorf("the cursor returns %d tasks, want the remaining %d", len(got), len(ids)-len(p.tasks))
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -12,43 +13,43 @@ import (
 // after some were deleted.
 func TestListNewestFirst(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		rare := m.enqueue(&pb.NewTask{Queue: "q1", Kind: "rare"})
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: rare}))
+		rare := m.Enqueue(&pb.NewTask{Queue: "q1", Kind: "rare"})
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: rare}))
 		ids := slices.Clone(rare) // in the order in which they finish
 		cancelled := []pb.Task_State{pb.Task_cancelled}
 		behind := func() { // the rare task is found after skipping all newer ones
-			out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{States: cancelled, NewestFirst: true, Kind: "rare"})
+			out, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{States: cancelled, NewestFirst: true, Kind: "rare"})
 			if err != nil || len(out.GetTasks()) != 1 || out.GetTasks()[0].GetId() != rare[0] || out.GetNextCursor() != "" || out.GetVisited() != uint64(len(ids)) {
 				t.Errorf("of one kind: %v, %v, want %s after %d others", out, err, rare[0], len(ids)-1)
 			}
 		}
 		for round := range 40 {
 			queue := fmt.Sprintf("q%d", round%3)
-			batch := m.enqueue(some(1+round%4, queue)...)
+			batch := m.Enqueue(rpctest.Some(1+round%4, queue)...)
 			for _, id := range batch { // separate requests, so that the finish times differ
-				m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
+				m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
 			}
 			ids = append(ids, batch...)
 			if round == 20 {
-				m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+				m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
 				behind()
 			}
 		}
 		behind()
-		m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[20:30]}))
+		m.Must(m.Tasks.DeleteTasks(m.Ctx(), &pb.DeleteTasksRequest{Ids: ids[20:30]}))
 		ids = slices.Delete(ids, 20, 30)
 		slices.Reverse(ids)
 		for _, limit := range []uint32{1, 7, 1000} {
-			if got := m.all(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: limit}); !slices.Equal(got, ids) {
+			if got := m.ListAll(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: limit}); !slices.Equal(got, ids) {
 				t.Errorf("in pages of %d: %v, want %v", limit, got, ids)
 			}
 		}
-		one := m.all(&pb.ListTasksRequest{States: cancelled, Queue: "q1"})
+		one := m.ListAll(&pb.ListTasksRequest{States: cancelled, Queue: "q1"})
 		slices.Reverse(one)
-		if got := m.all(&pb.ListTasksRequest{States: cancelled, Queue: "q1", NewestFirst: true, Limit: 5}); !slices.Equal(got, one) || len(one) == 0 {
+		if got := m.ListAll(&pb.ListTasksRequest{States: cancelled, Queue: "q1", NewestFirst: true, Limit: 5}); !slices.Equal(got, one) || len(one) == 0 {
 			t.Errorf("of one queue: %v, want %v", got, one)
 		}
-		if got := m.all(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: 5, Where: `queue == "q1"`}); !slices.Equal(got, one) {
+		if got := m.ListAll(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: 5, Where: `queue == "q1"`}); !slices.Equal(got, one) {
 			t.Errorf("by a filter: %v, want %v", got, one)
 		}
 	})
@@ -57,11 +58,11 @@ func TestListNewestFirst(t *testing.T) {
 // TestListLiveNewestFirst checks that live tasks are paged by descending ID, with and without a filter.
 func TestListLiveNewestFirst(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.enqueue(some(30, "q1")...)
-		m.enqueue(some(30, "q2")...)
-		m.enqueue(some(30, "q1")...)
+		m.Enqueue(rpctest.Some(30, "q1")...)
+		m.Enqueue(rpctest.Some(30, "q2")...)
+		m.Enqueue(rpctest.Some(30, "q1")...)
 		for _, req := range []*pb.ListTasksRequest{{}, {Queue: "q1"}, {Where: `queue == "q2"`}} {
-			want := m.all(req)
+			want := m.ListAll(req)
 			slices.Reverse(want)
 			if len(want) < 30 {
 				t.Fatalf("%v lists %d tasks", req, len(want))
@@ -69,7 +70,7 @@ func TestListLiveNewestFirst(t *testing.T) {
 			req.NewestFirst = true
 			for _, limit := range []uint32{1, 7, 1000} {
 				req.Limit = limit
-				if got := m.all(req); !slices.Equal(got, want) {
+				if got := m.ListAll(req); !slices.Equal(got, want) {
 					t.Errorf("%v: %v, want %v", req, got, want)
 				}
 			}

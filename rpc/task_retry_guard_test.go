@@ -5,20 +5,21 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // failedOrder enqueues a workflow whose charge fails, and returns the IDs by ref. The receipt is cancelled, and the rest are dead letters.
 func (m *member) failedOrder() map[string]string {
-	m.t.Helper()
+	m.T.Helper()
 	charge := step("charge")
 	charge.Kind = "charge"
 	receipt := step("receipt", "charge")
 	receipt.OnParentFailure = pb.ParentFailure_cancel
 	ids := m.graph(charge, step("ship", "charge"), step("notify", "ship"), receipt).GetTaskIds()
-	m.runGraph(m.session("g"), "charge")
-	m.until("the failure has spread", func() bool { return m.get(ids["notify"]).GetState() == pb.Task_dead_letter })
+	m.runGraph(m.Session("g"), "charge")
+	m.Until("the failure has spread", func() bool { return m.Get(ids["notify"]).GetState() == pb.Task_dead_letter })
 	return ids
 }
 
@@ -28,12 +29,12 @@ func TestCountPredictsKeptDependencies(t *testing.T) {
 			simulateMember(t, func(t *testing.T, m *member) {
 				m.failedOrder()
 				sel := &pb.Selection{Where: where, KeepDependencies: new(true)}
-				count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel, FailedOnly: true})
+				count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel, FailedOnly: true})
 				if err != nil || count.GetDependencyFailed() != skipped || !count.GetComplete() {
 					t.Fatalf("%q: got %v, error %v", where, count, err)
 				}
-				out, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: count.GetSelection()})
-				m.check(err)
+				out, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: count.GetSelection()})
+				m.Check(err)
 				op := m.ended(out.GetOperation().GetId())
 				if op.GetDependencyFailed() != skipped || op.GetChanged() != count.GetMatched()-skipped || !op.GetSelection().GetKeepDependencies() {
 					t.Errorf("%q: got %v", where, op)
@@ -52,17 +53,17 @@ func TestKeptDependenciesAcrossSteps(t *testing.T) {
 			tasks = append(tasks, step(fmt.Sprint("ship", i), "charge"))
 		}
 		ids := m.graph(tasks...).GetTaskIds()
-		m.runGraph(m.session("g"), "charge")
-		m.until("the failure has spread", func() bool { return m.get(ids[tasks[n].GetRef()]).GetState() == pb.Task_dead_letter })
+		m.runGraph(m.Session("g"), "charge")
+		m.Until("the failure has spread", func() bool { return m.Get(ids[tasks[n].GetRef()]).GetState() == pb.Task_dead_letter })
 		for _, c := range []struct {
 			where   string
 			skipped uint64
 		}{{`reason == "dependency_failed"`, n}, {"", 0}} {
 			sel := &pb.Selection{Where: c.where, KeepDependencies: new(true)}
-			count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
-			m.check(err)
-			out, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: sel})
-			m.check(err)
+			count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
+			m.Check(err)
+			out, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: sel})
+			m.Check(err)
 			if op := m.ended(out.GetOperation().GetId()); op.GetDependencyFailed() != c.skipped || count.GetDependencyFailed() != c.skipped {
 				t.Errorf("%q: %d were predicted and %d skipped, want %d", c.where, count.GetDependencyFailed(), op.GetDependencyFailed(), c.skipped)
 			}
@@ -74,10 +75,10 @@ func TestKeptDependenciesAcrossSteps(t *testing.T) {
 func (m *member) guardedRetries(g retryGuard) map[string]func(requestID string, ids ...string) []*pb.TaskResult {
 	return map[string]func(string, ...string) []*pb.TaskResult{
 		"retry": func(requestID string, ids ...string) []*pb.TaskResult {
-			out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{
+			out, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{
 				Ids: ids, RequestId: requestID, KeepDependencies: &g.keepDependencies, UnfinishedOnly: &g.unfinishedOnly,
 			})
-			m.check(err)
+			m.Check(err)
 			return out.GetResults()
 		},
 		"correct": func(requestID string, ids ...string) []*pb.TaskResult {
@@ -85,8 +86,8 @@ func (m *member) guardedRetries(g retryGuard) map[string]func(requestID string, 
 			for _, id := range ids {
 				req.Corrections = append(req.Corrections, &pb.Correction{Id: id, Payload: []byte("new")})
 			}
-			out, err := m.tasks.CorrectTasks(m.ctx(), req)
-			m.check(err)
+			out, err := m.Tasks.CorrectTasks(m.Ctx(), req)
+			m.Check(err)
 			return out.GetResults()
 		},
 	}
@@ -99,12 +100,12 @@ func TestRetryByIDKeepsDependencies(t *testing.T) {
 				ids := m.failedOrder()
 				retry := m.guardedRetries(retryGuard{keepDependencies: true})[method]
 				for _, r := range retry("", ids["ship"], ids["notify"], ids["receipt"]) {
-					if r.GetError().GetReason() != "dependency_failed" || r.GetNewId() != "" || len(m.get(r.GetId()).GetPayload()) > 0 {
+					if r.GetError().GetReason() != "dependency_failed" || r.GetNewId() != "" || len(m.Get(r.GetId()).GetPayload()) > 0 {
 						t.Errorf("%s without the parent: got %v", method, r)
 					}
 				}
 				retry("", ids["ship"], ids["charge"])
-				if got := m.get(ids["ship"]).GetState(); got != pb.Task_blocked {
+				if got := m.Get(ids["ship"]).GetState(); got != pb.Task_blocked {
 					t.Errorf("%s with the parent: the task is %v", method, got)
 				}
 			})
@@ -116,22 +117,22 @@ func TestUnfinishedOnlyCopiesNoTask(t *testing.T) {
 	for _, method := range []string{"retry", "correct"} {
 		t.Run(method, func(t *testing.T) {
 			simulateMember(t, func(t *testing.T, m *member) {
-				s := m.session("q")
-				id := m.deadLetter("q", s, "declined")[0]
+				s := m.Session("q")
+				id := m.DeadLetter("q", s, "declined")[0]
 				retry := m.guardedRetries(retryGuard{unfinishedOnly: true})[method]
 				retry("first", id)
-				m.completeWith(m.leaseNext(s), nil)
+				m.CompleteWith(m.LeaseNext(s), nil)
 				if r := retry("first", id)[0]; r.GetError() != nil {
 					t.Errorf("%s, repeated after a lost response: got %v", method, r)
 				}
 				if r := retry("second", id)[0]; !strings.Contains(r.GetError().GetMessage(), "is completed: it has already finished") {
 					t.Errorf("%s by a colleague: got %v", method, r)
 				}
-				_, err := m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "charge", UnfinishedOnly: new(true)})
+				_, err := m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "charge", UnfinishedOnly: new(true)})
 				if !strings.Contains(fmt.Sprint(err), "it has already finished") {
 					t.Errorf("retry from a step: got %v", err)
 				}
-				if live := m.all(&pb.ListTasksRequest{Queue: "q"}); len(live) > 0 {
+				if live := m.ListAll(&pb.ListTasksRequest{Queue: "q"}); len(live) > 0 {
 					t.Errorf("%s made the copies %v", method, live)
 				}
 			})
@@ -141,8 +142,8 @@ func TestUnfinishedOnlyCopiesNoTask(t *testing.T) {
 
 // Below level 12, other members cannot decode a command with the option.
 func TestKeepDependenciesRequiresLevel12(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, withSupportedLevel(11))
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(11))
 		ship := m.failedOrder()["ship"]
 		const selection = `{"action": "retry", "selection": {"where": "kind == ''", "keep_dependencies": true}}`
 		for _, request := range [][2]string{
@@ -150,16 +151,16 @@ func TestKeepDependenciesRequiresLevel12(t *testing.T) {
 			{"tasks:retry", `{"ids": ["ID"], "keep_dependencies": true}`},
 			{"tasks:correct", `{"corrections": [{"id": "ID", "priority": 1}], "keep_dependencies": true}`},
 		} {
-			_, body := m.call("POST", "/v1/"+request[0], strings.Replace(request[1], "ID", ship, 1))
+			_, body := m.Call("POST", "/v1/"+request[0], strings.Replace(request[1], "ID", ship, 1))
 			if !strings.Contains(body, "requires feature level 12") {
 				t.Errorf("%s: got %s", request, body)
 			}
 		}
-		if got := m.json("POST", "/v1/operations:count", selection); got["dependency_failed"] != "2" {
+		if got := m.JSON("POST", "/v1/operations:count", selection); got["dependency_failed"] != "2" {
 			t.Errorf("the count for a warning: got %v", got)
 		}
 		m.retryOne(ship)
-		if got := m.get(ship).GetState(); got != pb.Task_pending {
+		if got := m.Get(ship).GetState(); got != pb.Task_pending {
 			t.Errorf("without the options, the task is %v", got)
 		}
 	})

@@ -11,29 +11,23 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task/filter"
 )
 
 // searchAll returns the IDs on all pages of a search.
 func (m *member) searchAll(req *pb.SearchTasksRequest) (ids []string) {
-	m.t.Helper()
+	m.T.Helper()
 	for more := true; more; more = req.GetCursor() != "" {
-		out, err := m.tasks.SearchTasks(m.ctx(), req)
-		m.check(err)
+		out, err := m.Tasks.SearchTasks(m.Ctx(), req)
+		m.Check(err)
 		for _, t := range out.GetTasks() {
 			ids = append(ids, t.GetId())
 		}
 		req.Cursor = out.GetNextCursor()
 	}
 	return ids
-}
-
-func (m *member) cancelAll(ids ...string) {
-	m.t.Helper()
-	for chunk := range slices.Chunk(ids, 1000) {
-		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: chunk}))
-	}
 }
 
 func order(queue string, n int) *pb.NewTask {
@@ -45,14 +39,14 @@ func order(queue string, n int) *pb.NewTask {
 
 func TestSearchTasks(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		dead := m.deadLetter("mail", m.session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
+		dead := m.DeadLetter("mail", m.Session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
 		large := order("a", 4711)
 		large.Payload = append(large.Payload, strings.Repeat(" ", 100_000)...)
-		ids := m.enqueue(order("a", 4711), order("b", 4711), order("a", 14711), large, order("b", 4711), order("b", 1))
-		m.cancelAll(ids[0])
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
-		m.cancelAll(ids[1])
-		first, second := m.get(ids[0]).GetFinishedAt(), m.get(ids[1]).GetFinishedAt()
+		ids := m.Enqueue(order("a", 4711), order("b", 4711), order("a", 14711), large, order("b", 4711), order("b", 1))
+		m.CancelAll(ids[0])
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.CancelAll(ids[1])
+		first, second := m.Get(ids[0]).GetFinishedAt(), m.Get(ids[1]).GetFinishedAt()
 
 		for _, c := range []struct {
 			req  *pb.SearchTasksRequest
@@ -75,11 +69,11 @@ func TestSearchTasks(t *testing.T) {
 			}
 		}
 
-		out, err := m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Text: "mailbox", Limit: 1})
+		out, err := m.Tasks.SearchTasks(m.Ctx(), &pb.SearchTasksRequest{Text: "mailbox", Limit: 1})
 		if err != nil || out.GetTotal() != 7 || out.GetTasks()[0].GetErrors()[0].GetSummary() != "Refused: order 4711: mailbox full" {
 			t.Fatalf("want a total of 7 and the last line of the error: %v, %v", out, err)
 		}
-		preview, err := m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Where: "payload_bytes > 1000", PayloadPreviewBytes: 8})
+		preview, err := m.Tasks.SearchTasks(m.Ctx(), &pb.SearchTasksRequest{Where: "payload_bytes > 1000", PayloadPreviewBytes: 8})
 		if err != nil || string(preview.GetTasks()[0].GetPayload()) != `{"order"` || preview.GetTasks()[0].GetPayloadBytes() < 100_000 {
 			t.Errorf("want the first 8 bytes and the full length: %.300v, %v", preview, err)
 		}
@@ -87,7 +81,7 @@ func TestSearchTasks(t *testing.T) {
 			"cursor": {Text: "other", Cursor: out.GetNextCursor()}, "before until": {Since: second, Until: first}, "empty": {Text: `""`},
 			"valid time": {Since: &timestamppb.Timestamp{Nanos: -1}}, "states[0]": {States: []pb.Task_State{99}}, "where": {Where: "a) || (b"},
 		} {
-			if _, err := m.tasks.SearchTasks(m.ctx(), req); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := m.Tasks.SearchTasks(m.Ctx(), req); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v: got %v, want %q", req, err, want)
 			}
 		}
@@ -116,12 +110,12 @@ func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 			}
 			tasks = append(tasks, n)
 		}
-		dead := m.deadLetter("d", m.session("d"), words...)
-		ids := m.enqueue(tasks...)
-		m.cancelAll(slices.Concat(ids[:1100], dead[:8])...)
-		m.delete(ids[100:700]...)
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
-		m.cancelAll(ids[1100:1200]...)
+		dead := m.DeadLetter("d", m.Session("d"), words...)
+		ids := m.Enqueue(tasks...)
+		m.CancelAll(slices.Concat(ids[:1100], dead[:8])...)
+		m.Delete(ids[100:700]...)
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.CancelAll(ids[1100:1200]...)
 
 		texts := append([]string{ids[50], "x=4711", "x=müller", "=y"}, words...)
 		for range 10 {
@@ -140,8 +134,8 @@ func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 				for i, where := range []string{filter.Search(text), plain} {
 					selection := &pb.Selection{Where: where, States: []pb.Task_State{state}}
 					req := &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection}
-					out, err := m.operations().CountOperation(m.ctx(), req)
-					m.check(err)
+					out, err := m.Operations().CountOperation(m.Ctx(), req)
+					m.Check(err)
 					counts[i] = [2]uint64{out.GetMatched(), out.GetVisited()}
 				}
 				if counts[0] != counts[1] {
@@ -156,14 +150,14 @@ func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 }
 
 func TestSearchDoesNotAllocatePerTask(t *testing.T) {
-	simulateAlone(t, func(t *testing.T) {
+	rpctest.SimulateAlone(t, func(t *testing.T) {
 		m := start(t)
-		ids := m.enqueue(some(5000, "q")...)
-		m.cancelAll(ids...)
-		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		ids := m.Enqueue(rpctest.Some(5000, "q")...)
+		m.CancelAll(ids...)
+		m.Until("a checkpoint", func() bool { s := m.Node.Status(); return s.DurableIndex >= s.AppliedIndex })
 		var out *pb.SearchTasksResponse
 		allocations := testing.AllocsPerRun(3, func() {
-			out, _ = m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Text: "4711"})
+			out, _ = m.Tasks.SearchTasks(m.Ctx(), &pb.SearchTasksRequest{Text: "4711"})
 		})
 		if out == nil || allocations > float64(len(ids)) || out.GetNextCursor() == "" && out.GetVisited() != uint64(len(ids)) {
 			t.Errorf("%v allocations for %d tasks: %v", allocations, len(ids), out)
@@ -175,8 +169,8 @@ func TestSearchDoesNotAllocatePerTask(t *testing.T) {
 // only computation uses up the time of a page.
 func TestSearchTasksYields(t *testing.T) {
 	m := start(t)
-	ids := m.enqueue(some(24, "q")...)
-	m.cancelAll(ids[:12]...)
+	ids := m.Enqueue(rpctest.Some(24, "q")...)
+	m.CancelAll(ids[:12]...)
 	list := "[" + strings.Repeat("1,", 149) + "1]"
 	req := &pb.SearchTasksRequest{Where: list + ".all(x, " + list + ".all(y, x == y))"} // milliseconds per task
 	got := m.searchAll(req)
@@ -187,14 +181,14 @@ func TestSearchTasksYields(t *testing.T) {
 
 func TestCountByState(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.deadLetter("q", m.session("q"), "a", "b")
+		m.DeadLetter("q", m.Session("q"), "a", "b")
 		for range 7 {
-			m.enqueue(&pb.NewTask{Queue: "q", DelaySeconds: 3600})
+			m.Enqueue(&pb.NewTask{Queue: "q", DelaySeconds: 3600})
 		}
 		count := func(req *pb.CountOperationRequest) (string, *pb.CountOperationResponse) {
 			req.Action = pb.Operation_retry
-			out, err := m.operations().CountOperation(m.ctx(), req)
-			m.check(err)
+			out, err := m.Operations().CountOperation(m.Ctx(), req)
+			m.Check(err)
 			var states []string
 			for _, s := range out.GetStates() {
 				states = append(states, fmt.Sprint(s.GetTasks(), " ", s.GetState()))
@@ -212,8 +206,8 @@ func TestCountByState(t *testing.T) {
 		if got, out = count(&pb.CountOperationRequest{FailedOnly: true}); got != "2 dead_letter" {
 			t.Errorf("failed only: %s", got)
 		}
-		started, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: out.GetSelection()})
-		m.check(err)
+		started, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: out.GetSelection()})
+		m.Check(err)
 		if op := m.ended(started.GetOperation().GetId()); op.GetChanged() != 2 {
 			t.Errorf("the operation did not change what was counted: %v", op)
 		}
@@ -224,14 +218,14 @@ var searchTasks = flag.Int("search.tasks", 20_000, "number of tasks in Benchmark
 
 // BenchmarkSearch measures searches through tasks of which half are pending and half are in the history.
 func BenchmarkSearch(b *testing.B) {
-	m := start(b, overTCP)
+	m := start(b, rpctest.OverTCP)
 	for from := 0; from < *searchTasks; from += 5000 {
 		var tasks []*pb.NewTask
 		for n := from; n < min(from+5000, *searchTasks); n++ {
 			tasks = append(tasks, order(fmt.Sprint("q", n%8), n))
 		}
-		ids := m.enqueue(tasks...)
-		m.cancelAll(ids[:len(ids)/2]...)
+		ids := m.Enqueue(tasks...)
+		m.CancelAll(ids[:len(ids)/2]...)
 	}
 	for _, text := range []string{"4711", "customer=211", "mailbox full"} {
 		b.Run(text, func(b *testing.B) {
@@ -240,7 +234,7 @@ func BenchmarkSearch(b *testing.B) {
 				req := &pb.SearchTasksRequest{Text: text}
 				for first := true; first || req.GetCursor() != ""; first = false {
 					begin := time.Now()
-					out, err := m.tasks.SearchTasks(m.ctx(), req)
+					out, err := m.Tasks.SearchTasks(m.Ctx(), req)
 					if err != nil {
 						b.Fatal(err)
 					}

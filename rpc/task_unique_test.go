@@ -14,17 +14,17 @@ import (
 func TestRefusalSaysWhenTheWindowEnds(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		wanted := &pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 10}
-		holder, elsewhere := m.enqueue(wanted)[0], m.enqueue(&pb.NewTask{Queue: "other", UniqueKey: "k"})[0]
-		end := m.get(holder).GetEnqueuedAt().AsTime().Add(11*time.Second - 1).Truncate(time.Second)
-		m.delete(holder)
+		holder, elsewhere := m.Enqueue(wanted)[0], m.Enqueue(&pb.NewTask{Queue: "other", UniqueKey: "k"})[0]
+		end := m.Get(holder).GetEnqueuedAt().AsTime().Add(11*time.Second - 1).Truncate(time.Second)
+		m.Delete(holder)
 		enqueue := func(task *pb.NewTask) *pb.Status {
-			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{task}})
-			m.check(err)
+			out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{task}})
+			m.Check(err)
 			return out.GetResults()[0].GetError()
 		}
-		_, graph := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{{Ref: "a", Queue: "q", UniqueKey: "k"}}})
-		moved, err := m.tasks.MoveTasks(m.ctx(), &pb.MoveTasksRequest{Ids: []string{elsewhere}, Queue: "q"})
-		m.check(err)
+		_, graph := m.workflows().EnqueueGraph(m.Ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{{Ref: "a", Queue: "q", UniqueKey: "k"}}})
+		moved, err := m.Tasks.MoveTasks(m.Ctx(), &pb.MoveTasksRequest{Ids: []string{elsewhere}, Queue: "q"})
+		m.Check(err)
 		imported := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{{Id: "0000000000ZZZ", Queue: "q", UniqueKey: "k", State: pb.Task_pending}}})
 		for request, text := range map[string]string{
 			"enqueue": enqueue(wanted).GetMessage(), "graph": status.Convert(graph).Message(),

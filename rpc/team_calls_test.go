@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/members"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -35,24 +36,24 @@ func TestConcurrencyFollowsMemoryLimit(t *testing.T) {
 
 // TestShortCallsOfOneTeamAreLimited has one team send more concurrent requests than it may, while others send theirs.
 func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		limits := defaultConcurrencyLimits()
 		limits.short = 4
 		group, root := startGuarded(t, 1, withConcurrency(limits), withSlowLog)
 		m, tokens := group[0], map[string]string{"root": root}
 		for _, team := range []string{"billing", "mail"} {
 			req := &pb.CreateTokenRequest{Name: team, Grants: []*pb.Grant{{Role: "producer", Queues: []string{team}}}}
-			token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
-			m.check(err)
+			token, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), req)
+			m.Check(err)
 			tokens[team] = token.GetSecret()
 		}
 		var refused atomic.Bool
 		var calls sync.WaitGroup
 		for team, n := range map[string]int{"billing": 50, "mail": 1, "root": 50} {
-			ctx := withToken(m.ctx(), tokens[team])
+			ctx := rpctest.WithToken(m.Ctx(), tokens[team])
 			for range n {
 				calls.Go(func() {
-					_, err := m.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: some(1, team)})
+					_, err := m.Tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: rpctest.Some(1, team)})
 					if team == "billing" && status.Code(err) == codes.ResourceExhausted {
 						refused.Store(true)
 					} else if err != nil {

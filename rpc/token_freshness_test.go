@@ -8,34 +8,34 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // TestTokensWithoutALeader checks that an isolated member stops serving task data but can still be diagnosed.
 func TestTokensWithoutALeader(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		m, follower := group[0], group[1]
 		req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}}
-		made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
-		m.check(err)
+		made, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), req)
+		m.Check(err)
 		token := made.GetSecret()
 		read := func(token string) codes.Code {
-			_, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{Stale: true})
+			_, err := m.Queues.ListQueues(rpctest.WithToken(m.Ctx(), token), &pb.ListQueuesRequest{Stale: true})
 			return status.Code(err)
 		}
-		watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
+		watch, err := pb.NewWatchServiceClient(m.Conn).Watch(rpctest.WithToken(m.Ctx(), token), &pb.WatchRequest{})
 		if err == nil {
 			_, err = watch.Recv()
 		}
-		m.check(err)
+		m.Check(err)
 		// The leader steps down and cannot be elected again. Stopping it instead would start a transfer, which the follower may or may not win.
-		time.Sleep(2*time.Second - time.Since(m.started)%(2*time.Second)) // until the member next confirms its tokens
+		time.Sleep(2*time.Second - time.Since(m.Started)%(2*time.Second)) // until the member next confirms its tokens
 		isolated := time.Now()
-		follower.stop()
-		m.until("there is no leader", func() bool { return !m.node.Serving() && m.node.OtherLeader() == "" })
+		follower.Stop()
+		m.Until("there is no leader", func() bool { return !m.Node.Serving() && m.Node.OtherLeader() == "" })
 		time.Sleep(9*time.Second - time.Since(isolated))
 		if code := read(token); code != codes.OK {
 			t.Errorf("after 9 s: %s, want OK", code)
@@ -50,10 +50,10 @@ func TestTokensWithoutALeader(t *testing.T) {
 		if status.Code(err) != codes.Unavailable {
 			t.Errorf("the stream ended with %v, want Unavailable", err)
 		}
-		if _, err := m.cluster.GetStatus(withToken(m.ctx(), token), &pb.GetStatusRequest{}); err != nil {
+		if _, err := m.Cluster.GetStatus(rpctest.WithToken(m.Ctx(), token), &pb.GetStatusRequest{}); err != nil {
 			t.Errorf("status: %v", err)
 		}
-		if response := m.request(http.MethodGet, "/metrics", "", "Authorization", "Bearer "+token); response.StatusCode != http.StatusOK {
+		if response := m.Request(http.MethodGet, "/metrics", "", "Authorization", "Bearer "+token); response.StatusCode != http.StatusOK {
 			t.Errorf("metrics: %v", response)
 		}
 	})
@@ -61,15 +61,15 @@ func TestTokensWithoutALeader(t *testing.T) {
 
 // TestOIDCGrantsNeedTheirLevel checks that a cluster refuses the grants that its older members would misread.
 func TestOIDCGrantsNeedTheirLevel(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(c *raftfsm.Config, _ *Config) { c.SupportedLevel = task.LevelOIDCGrants - 1 })
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, func(c *rpctest.Config) { c.Node.SupportedLevel = task.LevelOIDCGrants - 1 })
 		for req, want := range map[*pb.CreateTokenRequest]codes.Code{
 			{Name: "a", Subject: "a"}:                 codes.OK,
 			{Name: "b", Subject: "b", TtlSeconds: 60}: codes.Unavailable,
 			{Name: "c", Group: "c"}:                   codes.Unavailable,
 		} {
 			req.Grants = []*pb.Grant{{Role: "reader"}}
-			if _, err := pb.NewAccessServiceClient(m.conn).CreateToken(m.ctx(), req); status.Code(err) != want {
+			if _, err := pb.NewAccessServiceClient(m.Conn).CreateToken(m.Ctx(), req); status.Code(err) != want {
 				t.Errorf("%v: %v, want %s", req, err, want)
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -18,52 +18,52 @@ type longSession struct {
 	session       uint64
 }
 
-func startLongSession(t *testing.T, size int, options ...memberOption) *longSession {
+func startLongSession(t *testing.T, size int, options ...rpctest.Option) *longSession {
 	t.Helper()
-	group, root := startGuarded(t, size, append(options, withTTL(30*time.Second))...)
+	group, root := startGuarded(t, size, append(options, rpctest.WithTTL(30*time.Second))...)
 	s := &longSession{member: group[0], group: group, root: root}
 	made := s.create("w")
-	ctx, workers := withToken(s.ctx(), made.GetSecret()), pb.NewWorkerServiceClient(s.conn)
-	s.must(s.tasks.Enqueue(s.admin(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}}}))
+	ctx, workers := rpctest.WithToken(s.Ctx(), made.GetSecret()), pb.NewWorkerServiceClient(s.Conn)
+	s.Must(s.Tasks.Enqueue(s.admin(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}}}))
 	opened, err := workers.OpenSession(ctx, &pb.OpenSessionRequest{
 		Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q"}}}, TtlSeconds: 3600,
 	})
-	s.check(err)
+	s.Check(err)
 	s.session, s.firstID = opened.GetSessionId(), made.GetToken().GetSecrets()[0].GetId()
 	s.renew(made.GetSecret())
 	return s
 }
 
-func (s *longSession) admin() context.Context { return withToken(s.ctx(), s.root) }
+func (s *longSession) admin() context.Context { return rpctest.WithToken(s.Ctx(), s.root) }
 
 func (s *longSession) create(name string) *pb.CreateTokenResponse {
-	made, err := pb.NewAccessServiceClient(s.conn).CreateToken(s.admin(), &pb.CreateTokenRequest{Name: name, Grants: []*pb.Grant{{Role: "worker"}}})
-	s.check(err)
+	made, err := pb.NewAccessServiceClient(s.Conn).CreateToken(s.admin(), &pb.CreateTokenRequest{Name: name, Grants: []*pb.Grant{{Role: "worker"}}})
+	s.Check(err)
 	return made
 }
 
 func (s *longSession) rotate(overlapSeconds float64) *pb.RotateTokenResponse {
-	made, err := pb.NewAccessServiceClient(s.conn).RotateToken(s.admin(), &pb.RotateTokenRequest{Name: "w", OverlapSeconds: &overlapSeconds})
-	s.check(err)
+	made, err := pb.NewAccessServiceClient(s.Conn).RotateToken(s.admin(), &pb.RotateTokenRequest{Name: "w", OverlapSeconds: &overlapSeconds})
+	s.Check(err)
 	return made
 }
 
 func (s *longSession) revoke(name, id string) {
-	s.must(pb.NewAccessServiceClient(s.conn).RevokeToken(s.admin(), &pb.RevokeTokenRequest{Name: name, Id: id}))
+	s.Must(pb.NewAccessServiceClient(s.Conn).RevokeToken(s.admin(), &pb.RevokeTokenRequest{Name: name, Id: id}))
 }
 
 func (s *longSession) renew(token string) {
-	s.must(pb.NewWorkerServiceClient(s.conn).Lease(withToken(s.ctx(), token), &pb.LeaseRequest{SessionId: s.session, MaxTasks: 1}))
+	s.Must(pb.NewWorkerServiceClient(s.Conn).Lease(rpctest.WithToken(s.Ctx(), token), &pb.LeaseRequest{SessionId: s.session, MaxTasks: 1}))
 }
 
 // expect checks whether the session still holds its task after the default TTL.
 func (s *longSession) expect(holds bool) {
-	s.t.Helper()
+	s.T.Helper()
 	time.Sleep(30*time.Second + 100*time.Millisecond) // fixed wait: the default TTL, in fake time
 	var got task.Session
-	s.node.Machine(func(m *task.Machine) { got, _ = m.Session(s.session) })
+	s.Node.Machine(func(m *task.Machine) { got, _ = m.Session(s.session) })
 	if (got.Running == 1) != holds {
-		s.t.Errorf("the session has %d leases; want a lease: %t", got.Running, holds)
+		s.T.Errorf("the session has %d leases; want a lease: %t", got.Running, holds)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestRevocationEndsLongSessions(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
 				s := startLongSession(t, 1)
 				c.do(s)
 				s.expect(c.holds)
@@ -98,7 +98,7 @@ func TestRevocationEndsLongSessions(t *testing.T) {
 }
 
 func TestNewLeaderKnowsTheLastRenewer(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		s := startLongSession(t, 2)
 		s.renew(s.create("x").GetSecret())
 		s.member = s.handOver(s.group)
@@ -110,8 +110,8 @@ func TestNewLeaderKnowsTheLastRenewer(t *testing.T) {
 }
 
 func TestRevocationEndsLongSessionsDuringAnUpgrade(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		s := startLongSession(t, 1, func(c *raftfsm.Config, _ *Config) { c.SupportedLevel = task.LevelSessionRenewers - 1 })
+	rpctest.Simulate(t, func(t *testing.T) {
+		s := startLongSession(t, 1, func(c *rpctest.Config) { c.Node.SupportedLevel = task.LevelSessionRenewers - 1 })
 		s.revoke("w", "")
 		s.expect(false)
 	})

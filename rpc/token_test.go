@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -9,71 +8,57 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/members"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
-// withToken adds a bearer token to ctx.
-func withToken(ctx context.Context, token string) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
-}
-
-// startGuarded starts a cluster that requires tokens, and returns its bootstrap token.
-func startGuarded(t *testing.T, size int, options ...memberOption) ([]*member, string) {
-	t.Helper()
-	root, _ := access.NewToken()
-	return startGroup(t, size, append(options, func(_ *raftfsm.Config, c *Config) {
-		c.Bootstrap = access.Bootstrap{Hashes: []access.Hash{access.HashOf(root)}, Token: root}
-	})...), root
-}
-
 // TestRevocationEndsRequestsAndStreams checks that a new token is valid on every member immediately, and that revoking, rotating or
 // narrowing it takes effect on all members and ends its open streams.
 func TestRevocationEndsRequestsAndStreams(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 2)
 		lead, follower := group[0], group[1]
-		tokens := pb.NewAccessServiceClient(follower.conn)
+		tokens := pb.NewAccessServiceClient(follower.Conn)
 		all := []*pb.Grant{{Role: "operator"}, {Role: "worker"}}
 		for name, end := range map[string]func() error{
 			"revoked": func() error {
-				_, err := tokens.RevokeToken(withToken(lead.ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
+				_, err := tokens.RevokeToken(rpctest.WithToken(lead.Ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
 				return err
 			},
 			"rotated": func() error {
 				at := 0.0
-				_, err := tokens.RotateToken(withToken(lead.ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
+				_, err := tokens.RotateToken(rpctest.WithToken(lead.Ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
 				return err
 			},
 			"narrowed": func() error {
-				_, err := tokens.SetGrants(withToken(lead.ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
+				_, err := tokens.SetGrants(rpctest.WithToken(lead.Ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
 				return err
 			},
 		} {
-			made, err := tokens.CreateToken(withToken(lead.ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: all})
-			lead.check(err)
+			made, err := tokens.CreateToken(rpctest.WithToken(lead.Ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: all})
+			lead.Check(err)
 			token := made.GetSecret()
 			var ends []func() error
 			for _, m := range group {
-				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); err != nil {
+				if _, err := m.Queues.ListQueues(rpctest.WithToken(m.Ctx(), token), &pb.ListQueuesRequest{}); err != nil {
 					t.Fatalf("%s: a new token: %v", name, err)
 				}
-				watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
+				watch, err := pb.NewWatchServiceClient(m.Conn).Watch(rpctest.WithToken(m.Ctx(), token), &pb.WatchRequest{})
 				if err == nil {
 					_, err = watch.Recv()
 				}
-				lead.check(err)
-				work, err := m.workers.Work(withToken(m.ctx(), token))
+				lead.Check(err)
+				work, err := m.Workers.Work(rpctest.WithToken(m.Ctx(), token))
 				if err == nil {
-					err = work.Send(&pb.WorkRequest{Hello: hello("q")})
+					err = work.Send(&pb.WorkRequest{Hello: rpctest.Hello("q")})
 				}
 				if err == nil {
 					_, err = work.Recv()
 				}
-				lead.check(err)
+				lead.Check(err)
 				ends = append(ends, func() error {
 					for {
 						if _, err := watch.Recv(); err != nil {
@@ -88,7 +73,7 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 					}
 				})
 			}
-			lead.check(end())
+			lead.Check(end())
 			for i, wait := range ends {
 				if err := wait(); status.Code(err) != codes.Unauthenticated {
 					t.Errorf("%s: stream %d ended with %v, want Unauthenticated", name, i, err)
@@ -99,7 +84,7 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 				want = codes.OK
 			}
 			for _, m := range group {
-				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); status.Code(err) != want {
+				if _, err := m.Queues.ListQueues(rpctest.WithToken(m.Ctx(), token), &pb.ListQueuesRequest{}); status.Code(err) != want {
 					t.Errorf("%s: a later request: %v, want %s", name, err, want)
 				}
 			}
@@ -109,7 +94,7 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 
 // TestForgedIdentityIsRejected checks that a client cannot pose as a member by setting headers.
 func TestForgedIdentityIsRejected(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, _ := startGuarded(t, 2)
 		for _, m := range group {
 			for _, headers := range [][]string{
@@ -119,8 +104,8 @@ func TestForgedIdentityIsRejected(t *testing.T) {
 				{"authorization", "Bearer"},
 				{"authorization", "Basic eA=="},
 			} {
-				ctx := metadata.AppendToOutgoingContext(m.ctx(), headers...)
-				if _, err := m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
+				ctx := metadata.AppendToOutgoingContext(m.Ctx(), headers...)
+				if _, err := m.Queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
 					t.Errorf("%v: %v, want Unauthenticated", headers, err)
 				}
 			}
@@ -130,15 +115,15 @@ func TestForgedIdentityIsRejected(t *testing.T) {
 
 // A member's forwarded request is retryable, not denied, until the feature level allows the leader to trust the forwarder.
 func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		group, _ := startGuarded(t, 1, withSupportedLevel(task.LevelAudit-1))
+	rpctest.Simulate(t, func(t *testing.T) {
+		group, _ := startGuarded(t, 1, rpctest.WithSupportedLevel(task.LevelAudit-1))
 		m := group[0]
-		peers := members.NewPeers(m.node, members.LongLane)
+		peers := members.NewPeers(m.Node, members.LongLane)
 		defer peers.Close()
-		conn, err := peers.Conn(m.node.Status().Address)
-		m.check(err)
+		conn, err := peers.Conn(m.Node.Status().Address)
+		m.Check(err)
 		for identity, want := range map[string]codes.Code{"member": codes.Unavailable, "other": codes.Unauthenticated} {
-			ctx := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1", access.IdentityHeader, identity)
+			ctx := metadata.AppendToOutgoingContext(m.Ctx(), members.ForwardedHeader, "1", access.IdentityHeader, identity)
 			if _, err := pb.NewClusterServiceClient(conn).JoinCluster(ctx, &pb.JoinClusterRequest{}); status.Code(err) != want {
 				t.Errorf("identity %q: got %v, want %s", identity, err, want)
 			}
@@ -147,15 +132,15 @@ func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
 }
 
 func TestTokensExpire(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 1)
 		m := group[0]
-		tokens := pb.NewAccessServiceClient(m.conn)
-		made, err := tokens.CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 60})
-		m.check(err)
-		watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), made.GetSecret()), &pb.WatchRequest{})
-		m.check(err)
-		m.must(watch.Recv())
+		tokens := pb.NewAccessServiceClient(m.Conn)
+		made, err := tokens.CreateToken(rpctest.WithToken(m.Ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 60})
+		m.Check(err)
+		watch, err := pb.NewWatchServiceClient(m.Conn).Watch(rpctest.WithToken(m.Ctx(), made.GetSecret()), &pb.WatchRequest{})
+		m.Check(err)
+		m.Must(watch.Recv())
 		if n := m.server.guard.Expiring(); n != 0 {
 			t.Errorf("got %d expiring tokens at the start of the lifetime, want 0", n)
 		}
@@ -170,11 +155,11 @@ func TestTokensExpire(t *testing.T) {
 		if status.Code(err) != codes.Unauthenticated {
 			t.Errorf("its stream ended with %v, want Unauthenticated", err)
 		}
-		if _, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
+		if _, err := m.Queues.ListQueues(rpctest.WithToken(m.Ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("a call after the expiry: %v, want Unauthenticated", err)
 		}
 		// Rotation creates a new token with the same lifetime.
-		next, err := tokens.RotateToken(withToken(m.ctx(), root), &pb.RotateTokenRequest{Name: "a"})
+		next, err := tokens.RotateToken(rpctest.WithToken(m.Ctx(), root), &pb.RotateTokenRequest{Name: "a"})
 		if err != nil || len(next.GetToken().GetSecrets()) != 1 {
 			t.Fatalf("got %v, error %v", next, err)
 		}
@@ -187,22 +172,22 @@ func TestTokensExpire(t *testing.T) {
 // TestTokenRequestsAreIdempotent retries create and rotate requests as if their responses had been lost.
 func TestTokenRequestsAreIdempotent(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		tokens := pb.NewAccessServiceClient(m.conn)
+		tokens := pb.NewAccessServiceClient(m.Conn)
 		token, id := access.NewToken()
 		req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, Hash: access.HashOf(token).String(), Id: id}
 		for range 2 {
-			if made, err := tokens.CreateToken(m.ctx(), req); err != nil || made.GetSecret() != "" || len(made.GetToken().GetSecrets()) != 1 {
+			if made, err := tokens.CreateToken(m.Ctx(), req); err != nil || made.GetSecret() != "" || len(made.GetToken().GetSecrets()) != 1 {
 				t.Errorf("got %v, error %v", made, err)
 			}
 		}
 		next, nextID := access.NewToken()
 		for range 2 {
-			made, err := tokens.RotateToken(m.ctx(), &pb.RotateTokenRequest{Name: "a", Hash: access.HashOf(next).String(), Id: nextID})
+			made, err := tokens.RotateToken(m.Ctx(), &pb.RotateTokenRequest{Name: "a", Hash: access.HashOf(next).String(), Id: nextID})
 			if err != nil || len(made.GetToken().GetSecrets()) != 2 {
 				t.Errorf("got %v, error %v", made, err)
 			}
 		}
-		if _, err := tokens.CreateToken(m.ctx(), &pb.CreateTokenRequest{Name: "a", Grants: req.GetGrants()}); status.Code(err) != codes.AlreadyExists {
+		if _, err := tokens.CreateToken(m.Ctx(), &pb.CreateTokenRequest{Name: "a", Grants: req.GetGrants()}); status.Code(err) != codes.AlreadyExists {
 			t.Errorf("another token with the same name: %v, want AlreadyExists", err)
 		}
 	})
@@ -210,17 +195,17 @@ func TestTokenRequestsAreIdempotent(t *testing.T) {
 
 // TestAnonymousCallersAreAdmitted checks the mode in which a running cluster enables tokens gradually.
 func TestAnonymousCallersAreAdmitted(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
+	rpctest.Simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 1, rpctest.WithAPI(func(c *Config) { c.Anonymous = true }))
 		m := group[0]
-		m.enqueue(&pb.NewTask{Queue: "q"})
-		if n := m.metric("rowlock_api_calls_without_token_total"); n != 1 {
+		m.Enqueue(&pb.NewTask{Queue: "q"})
+		if n := m.Metric("rowlock_api_calls_without_token_total"); n != 1 {
 			t.Errorf("%g calls without a token were counted, want 1", n)
 		}
-		made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
-		m.check(err)
+		made, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
+		m.Check(err)
 		for token, want := range map[string]codes.Code{made.GetSecret(): codes.PermissionDenied, "made up": codes.Unauthenticated} {
-			if _, err := m.queues.PauseQueue(withToken(m.ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
+			if _, err := m.Queues.PauseQueue(rpctest.WithToken(m.Ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
 				t.Errorf("a token that is shown counts: %v, want %s", err, want)
 			}
 		}
@@ -229,15 +214,15 @@ func TestAnonymousCallersAreAdmitted(t *testing.T) {
 
 // TestTokenRateLimit checks that a token's rate limit is enforced, except for heartbeats.
 func TestTokenRateLimit(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, root := startGuarded(t, 1)
 		m := group[0]
-		made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{
+		made, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), &pb.CreateTokenRequest{
 			Name: "a", Grants: []*pb.Grant{{Role: "reader"}, {Role: "worker"}}, MaxRate: 0.001,
 		})
-		m.check(err)
+		m.Check(err)
 		for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
-			_, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
+			_, err := m.Queues.ListQueues(rpctest.WithToken(m.Ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
 			if status.Code(err) != want {
 				t.Errorf("%v, want %s", err, want)
 			}
@@ -245,9 +230,9 @@ func TestTokenRateLimit(t *testing.T) {
 				t.Errorf("the error has no retry delay: %v", status.Convert(err).Details())
 			}
 		}
-		session, _ := m.workers.OpenSession(withToken(m.ctx(), root), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()})
+		session, _ := m.Workers.OpenSession(rpctest.WithToken(m.Ctx(), root), &pb.OpenSessionRequest{Worker: rpctest.Hello("q").GetWorker()})
 		for range 3 {
-			if _, err := m.workers.Heartbeat(withToken(m.ctx(), made.GetSecret()), &pb.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
+			if _, err := m.Workers.Heartbeat(rpctest.WithToken(m.Ctx(), made.GetSecret()), &pb.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
 				t.Error(err)
 			}
 		}
@@ -256,22 +241,22 @@ func TestTokenRateLimit(t *testing.T) {
 
 // TestConnectionsAreLimited exceeds the connection limit. Existing connections keep working, and closing one frees a slot.
 func TestConnectionsAreLimited(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		m := start(t, func(_ *raftfsm.Config, c *Config) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithAPI(func(c *Config) {
 			c.concurrency = defaultConcurrencyLimits()
 			c.concurrency.conns = 2
-		})
-		m.enqueue(&pb.NewTask{Queue: "q"})
-		second := m.dial(m.server.APIAddr())
-		m.until("the second is counted", func() bool { return m.server.apiConns.open.Load() == 2 })
-		third := m.dial(m.server.APIAddr())
+		}))
+		m.Enqueue(&pb.NewTask{Queue: "q"})
+		second := m.Dial(m.Server.APIAddr())
+		m.Until("the second is counted", func() bool { return m.server.apiConns.open.Load() == 2 })
+		third := m.Dial(m.Server.APIAddr())
 		if _, err := third.Read(make([]byte, 1)); err == nil {
 			t.Error("a third connection was served")
 		}
-		m.enqueue(&pb.NewTask{Queue: "q"})
+		m.Enqueue(&pb.NewTask{Queue: "q"})
 		second.Close()
-		m.until("a connection slot is free", func() bool { return m.server.apiConns.open.Load() == 1 })
-		if n := m.metric("rowlock_api_connections_refused_total"); n != 1 {
+		m.Until("a connection slot is free", func() bool { return m.server.apiConns.open.Load() == 1 })
+		if n := m.Metric("rowlock_api_connections_refused_total"); n != 1 {
 			t.Errorf("%g connections were refused, want 1", n)
 		}
 	})
@@ -280,14 +265,14 @@ func TestConnectionsAreLimited(t *testing.T) {
 // TestFollowerForwardsMemberIdentity checks that a member's request to a follower's Raft port is not denied by the leader. A member that
 // starts sends its first request before it knows the leader.
 func TestFollowerForwardsMemberIdentity(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group, _ := startGuarded(t, 2)
 		lead, follower := group[0], group[1]
-		peers := members.NewPeers(lead.node, members.LongLane)
+		peers := members.NewPeers(lead.Node, members.LongLane)
 		defer peers.Close()
-		conn, err := peers.Conn(follower.node.Status().Address)
-		lead.check(err)
-		if _, err := pb.NewClusterServiceClient(conn).JoinCluster(lead.ctx(), &pb.JoinClusterRequest{}); status.Code(err) != codes.InvalidArgument {
+		conn, err := peers.Conn(follower.Node.Status().Address)
+		lead.Check(err)
+		if _, err := pb.NewClusterServiceClient(conn).JoinCluster(lead.Ctx(), &pb.JoinClusterRequest{}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("got %v, want the handler's InvalidArgument", err)
 		}
 	})

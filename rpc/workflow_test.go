@@ -8,10 +8,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func (m *member) workflows() pb.WorkflowServiceClient { return pb.NewWorkflowServiceClient(m.conn) }
+func (m *member) workflows() pb.WorkflowServiceClient { return pb.NewWorkflowServiceClient(m.Conn) }
 
 // step returns a task of a graph. Each parent is a ref. The prefix ! waits for the parent to fail, and ? for any outcome.
 func step(ref string, parents ...string) *pb.NewTask {
@@ -30,17 +31,17 @@ func step(ref string, parents ...string) *pb.NewTask {
 }
 
 func (m *member) graph(tasks ...*pb.NewTask) *pb.EnqueueGraphResponse {
-	m.t.Helper()
-	out, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Name: "test", Tasks: tasks})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.workflows().EnqueueGraph(m.Ctx(), &pb.EnqueueGraphRequest{Name: "test", Tasks: tasks})
+	m.Check(err)
 	return out
 }
 
 // One invalid task rejects the whole graph. The error names its ref, the field and the allowed values.
 func TestInvalidGraphsAreRejected(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "drained"}))
-		taken := m.enqueue(&pb.NewTask{Queue: "g", UniqueKey: "k"})[0]
+		m.Must(m.Queues.DrainQueue(m.Ctx(), &pb.DrainQueueRequest{Name: "drained"}))
+		taken := m.Enqueue(&pb.NewTask{Queue: "g", UniqueKey: "k"})[0]
 		many := make([]*pb.NewTask, 1001)
 		for i := range many {
 			many[i] = step(fmt.Sprintf("t%d", i))
@@ -104,7 +105,7 @@ func TestInvalidGraphsAreRejected(t *testing.T) {
 				[]*pb.NewTask{with(step("a"), func(t *pb.NewTask) { t.DependsOn = []string{taken} }),
 					with(step("b", "a"), func(t *pb.NewTask) { t.UniqueKey, t.UniqueMode = "k", pb.UniqueMode_replace })}},
 		} {
-			_, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: x.tasks})
+			_, err := m.workflows().EnqueueGraph(m.Ctx(), &pb.EnqueueGraphRequest{Tasks: x.tasks})
 			if status.Code(err) != x.code || !strings.Contains(err.Error(), x.want) {
 				t.Errorf("%s is refused with %v, want %v %q", name, err, x.code, x.want)
 			}
@@ -112,7 +113,7 @@ func TestInvalidGraphsAreRejected(t *testing.T) {
 		if n := m.count("g"); n != 1 {
 			t.Errorf("refused graphs made %d tasks", n-1)
 		}
-		out, err := m.workflows().ListWorkflows(m.ctx(), &pb.ListWorkflowsRequest{})
+		out, err := m.workflows().ListWorkflows(m.Ctx(), &pb.ListWorkflowsRequest{})
 		if err != nil || len(out.GetWorkflows()) != 0 {
 			t.Errorf("refused graphs made %v, %v", out, err)
 		}
@@ -129,7 +130,7 @@ func TestInvalidDependenciesAreRejected(t *testing.T) {
 			"dependencies[0].task_id is not a valid task ID":   {Queue: "g", Dependencies: []*pb.Dependency{{TaskId: "0000000000000"}}},
 			"dependencies[0] lists 0000000000001 a second tim": {Queue: "g", DependsOn: []string{"0000000000001"}, Dependencies: []*pb.Dependency{{TaskId: "0000000000001"}}},
 		} {
-			_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{x}})
+			_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{x}})
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v is refused with %v, want %q", x, err, want)
 			}
@@ -158,10 +159,10 @@ func TestGraphOrder(t *testing.T) {
 // runGraph leases the pending tasks and completes each with a result that includes its ref. The task named in fail is failed permanently
 // instead. It returns the parent outcomes that each task received.
 func (m *member) runGraph(session uint64, fail ...string) map[string][]string {
-	m.t.Helper()
+	m.T.Helper()
 	got := map[string][]string{}
 	for _, l := range m.leaseAll(session) {
-		task := m.get(l.GetId())
+		task := m.Get(l.GetId())
 		parents := []string{}
 		for _, p := range l.GetRelated().GetParents() {
 			parents = append(parents, fmt.Sprintf("%s %v %s", p.GetRef(), p.GetState(), p.GetResult()))
@@ -169,33 +170,33 @@ func (m *member) runGraph(session uint64, fail ...string) map[string][]string {
 		got[task.GetRef()] = parents
 		var err error
 		if len(fail) > 0 && fail[0] == task.GetRef() {
-			_, err = m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "no", Permanent: true}})
+			_, err = m.Workers.Fail(m.Ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "no", Permanent: true}})
 		} else {
-			_, err = m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("did " + task.GetRef())})
+			_, err = m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("did " + task.GetRef())})
 		}
-		m.check(err)
+		m.Check(err)
 	}
 	return got
 }
 
 func (m *member) leaseAll(session uint64) []*pb.LeasedTask {
-	m.t.Helper()
-	out, err := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: session, MaxTasks: 100, WaitSeconds: 60})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.Workers.Lease(m.Ctx(), &pb.LeaseRequest{SessionId: session, MaxTasks: 100, WaitSeconds: 60})
+	m.Check(err)
 	return out.GetTasks()
 }
 
 func (m *member) workflow(id string) *pb.Workflow {
-	m.t.Helper()
-	out, err := m.workflows().GetWorkflow(m.ctx(), &pb.GetWorkflowRequest{Id: id})
-	m.check(err)
+	m.T.Helper()
+	out, err := m.workflows().GetWorkflow(m.Ctx(), &pb.GetWorkflowRequest{Id: id})
+	m.Check(err)
 	return out.GetWorkflow()
 }
 
 // Results flow through a diamond, and compensation runs only on failure.
 func TestGraphRuns(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("g")
+		s := m.Session("g")
 		id := m.graph(step("a"), step("b", "a"), step("c", "a"), step("d", "b", "c"), step("undo", "!d")).GetWorkflowId()
 		ran := map[string][]string{}
 		for len(ran) < 4 {
@@ -207,7 +208,7 @@ func TestGraphRuns(t *testing.T) {
 		if got := fmt.Sprint(ran); got != want {
 			t.Errorf("ran %s, want %s", got, want)
 		}
-		m.until("the workflow is completed", func() bool { return m.workflow(id).GetState() == pb.Workflow_completed })
+		m.Until("the workflow is completed", func() bool { return m.workflow(id).GetState() == pb.Workflow_completed })
 		if w := m.workflow(id); w.GetCounts().GetCompleted() != 4 || w.GetCounts().GetCancelled() != 1 || w.GetEndedAt() == nil {
 			t.Errorf("the workflow ended as %v", w)
 		}
@@ -224,16 +225,16 @@ func TestGraphRuns(t *testing.T) {
 		if got, want := fmt.Sprint(ran), "map[always:[c dead_letter ] undo:[b dead_letter ]]"; got != want {
 			t.Errorf("after a failure ran %s, want %s", got, want)
 		}
-		m.until("the workflow has failed", func() bool { return m.workflow(out.GetWorkflowId()).GetState() == pb.Workflow_failed })
-		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: out.GetTaskIds()["c"]})
+		m.Until("the workflow has failed", func() bool { return m.workflow(out.GetWorkflowId()).GetState() == pb.Workflow_failed })
+		why, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: out.GetTaskIds()["c"]})
 		if want := fmt.Sprintf(`depends on task %s "b" (dead_letter) and has been a dead letter since`, out.GetTaskIds()["b"]); err != nil || !strings.Contains(why.GetSummary(), want) {
 			t.Errorf("explained as %q, %v", why.GetSummary(), err)
 		}
-		list, err := m.workflows().ListWorkflows(m.ctx(), &pb.ListWorkflowsRequest{Limit: 1})
+		list, err := m.workflows().ListWorkflows(m.Ctx(), &pb.ListWorkflowsRequest{Limit: 1})
 		if err != nil || len(list.GetWorkflows()) != 1 || list.GetWorkflows()[0].GetId() != out.GetWorkflowId() || list.GetNextCursor() == "" {
 			t.Fatalf("the newest workflow is %v, %v", list, err)
 		}
-		list, err = m.workflows().ListWorkflows(m.ctx(), &pb.ListWorkflowsRequest{Cursor: list.GetNextCursor()})
+		list, err = m.workflows().ListWorkflows(m.Ctx(), &pb.ListWorkflowsRequest{Cursor: list.GetNextCursor()})
 		if err != nil || len(list.GetWorkflows()) != 1 || list.GetWorkflows()[0].GetId() != id {
 			t.Errorf("the next page is %v, %v", list, err)
 		}
@@ -242,38 +243,38 @@ func TestGraphRuns(t *testing.T) {
 
 // A retried request is applied once, a blocked task's explanation names its parents, and a cancelled workflow ends.
 func TestWorkflowCancel(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		m := start(t, idsFromOne)
 		req := &pb.EnqueueGraphRequest{RequestId: "once", Tasks: []*pb.NewTask{step("a"), step("b"), step("c", "a", "!b")}}
 		var ids []string
 		for range 2 {
-			out, err := m.workflows().EnqueueGraph(m.ctx(), req)
-			m.check(err)
+			out, err := m.workflows().EnqueueGraph(m.Ctx(), req)
+			m.Check(err)
 			ids = append(ids, out.GetWorkflowId(), out.GetTaskIds()["c"])
 		}
 		if ids[0] != ids[2] || ids[1] != ids[3] {
 			t.Errorf("a repeated call made %v", ids)
 		}
-		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: ids[1]})
+		why, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: ids[1]})
 		if want := `is waiting for task 0000000000001 "a" to complete (it is pending), task 0000000000002 "b" to fail (it is pending).`; err != nil || !strings.HasSuffix(why.GetSummary(), want) {
 			t.Errorf("explained as %q, %v", why.GetSummary(), err)
 		}
-		cancelled, err := m.workflows().CancelWorkflow(m.ctx(), &pb.CancelWorkflowRequest{Id: ids[0]})
+		cancelled, err := m.workflows().CancelWorkflow(m.Ctx(), &pb.CancelWorkflowRequest{Id: ids[0]})
 		if err != nil || cancelled.GetTasks() != 3 {
 			t.Fatalf("cancelled %v, %v", cancelled, err)
 		}
-		m.until("the workflow is cancelled", func() bool { return m.workflow(ids[0]).GetState() == pb.Workflow_cancelled })
-		out, err := m.workflows().GetWorkflow(m.ctx(), &pb.GetWorkflowRequest{Id: ids[0], WithTasks: true})
+		m.Until("the workflow is cancelled", func() bool { return m.workflow(ids[0]).GetState() == pb.Workflow_cancelled })
+		out, err := m.workflows().GetWorkflow(m.Ctx(), &pb.GetWorkflowRequest{Id: ids[0], WithTasks: true})
 		if err != nil || len(out.GetTasks()) != 3 || out.GetTasks()[2].GetReason() != "cancelled" || len(out.GetTasks()[2].GetDependencies()) != 2 {
 			t.Errorf("its tasks are %v, %v", out, err)
 		}
 		for name, call := range map[string]func() error{
 			"get": func() error {
-				_, err := m.workflows().GetWorkflow(m.ctx(), &pb.GetWorkflowRequest{Id: ids[1]})
+				_, err := m.workflows().GetWorkflow(m.Ctx(), &pb.GetWorkflowRequest{Id: ids[1]})
 				return err
 			},
 			"cancel": func() error {
-				_, err := m.workflows().CancelWorkflow(m.ctx(), &pb.CancelWorkflowRequest{Id: ids[1]})
+				_, err := m.workflows().CancelWorkflow(m.Ctx(), &pb.CancelWorkflowRequest{Id: ids[1]})
 				return err
 			},
 		} {
@@ -287,11 +288,11 @@ func TestWorkflowCancel(t *testing.T) {
 // A task that is enqueued after its parent has finished still gets the parent's result.
 func TestChildGetsResultOfFinishedParent(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		s := m.session("g")
+		s := m.Session("g")
 		m.graph(step("a"))
 		parent := m.leaseAll(s)[0]
-		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: parent.GetId(), Token: parent.GetToken(), Result: []byte("late")}))
-		m.enqueue(&pb.NewTask{Queue: "g", DependsOn: []string{parent.GetId()}})
+		m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: parent.GetId(), Token: parent.GetToken(), Result: []byte("late")}))
+		m.Enqueue(&pb.NewTask{Queue: "g", DependsOn: []string{parent.GetId()}})
 		child := m.leaseAll(s)[0]
 		if p := child.GetRelated().GetParents(); len(p) != 1 || string(p[0].GetResult()) != "late" || p[0].GetRef() != "a" || p[0].GetState() != pb.Task_completed {
 			t.Errorf("the child's parents are %v", p)
@@ -301,24 +302,24 @@ func TestChildGetsResultOfFinishedParent(t *testing.T) {
 
 // A follower forwards the requests that enqueue, lease and cancel a graph.
 func TestGraphAtFollower(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
 		group := startGroup(t, 2)
 		m := group[1]
 		out := m.graph(step("a"), step("b", "a"))
-		s := m.session("g")
+		s := m.Session("g")
 		if ran := m.runGraph(s); len(ran) != 1 {
 			t.Errorf("ran %v", ran)
 		}
 		if ran := m.runGraph(s); len(ran["b"]) != 1 || ran["b"][0] != "a completed did a" {
 			t.Errorf("ran %v", ran)
 		}
-		m.until("the workflow is completed", func() bool { return m.workflow(out.GetWorkflowId()).GetState() == pb.Workflow_completed })
-		cancelled, err := m.workflows().CancelWorkflow(m.ctx(), &pb.CancelWorkflowRequest{Id: out.GetWorkflowId()})
+		m.Until("the workflow is completed", func() bool { return m.workflow(out.GetWorkflowId()).GetState() == pb.Workflow_completed })
+		cancelled, err := m.workflows().CancelWorkflow(m.Ctx(), &pb.CancelWorkflowRequest{Id: out.GetWorkflowId()})
 		if err != nil || cancelled.GetTasks() != 0 {
 			t.Errorf("cancelled %v, %v", cancelled, err)
 		}
-		group[0].until("the follower has it", func() bool {
-			got, err := m.workflows().GetWorkflow(m.ctx(), &pb.GetWorkflowRequest{Id: out.GetWorkflowId(), Stale: true})
+		group[0].Until("the follower has it", func() bool {
+			got, err := m.workflows().GetWorkflow(m.Ctx(), &pb.GetWorkflowRequest{Id: out.GetWorkflowId(), Stale: true})
 			return err == nil && got.GetLag() != nil && got.GetWorkflow().GetCounts().GetCompleted() == 2
 		})
 	})

@@ -137,6 +137,9 @@ func Imports(packages []Package) []string {
 			if rel == "client/clienttest" && slices.Contains(validation, target) {
 				continue
 			}
+			if rel == "rpc/internal/rpctest" && target == "test/memnet" { // it starts the members of tests
+				continue
+			}
 			if rel == "rpc/activity" && target == "store/disk" { // it creates a file in the data directory
 				continue
 			}

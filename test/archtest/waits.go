@@ -102,7 +102,7 @@ func findBubbles(files []source) bubbles {
 	for grew := true; grew; {
 		grew = false
 		for _, s := range files {
-			calls, pkg := s.calls("testing/synctest", "Test", "Wait"), s.file.Name.Name
+			calls, pkg := s.simulationCalls(), s.file.Name.Name
 			simulates := func(node ast.Node) bool {
 				switch n := node.(type) {
 				case *ast.SelectorExpr:
@@ -129,6 +129,15 @@ func findBubbles(files []source) bubbles {
 		}
 	}
 	return found
+}
+
+// simulationCalls returns the file's calls of testing/synctest, and of the shared test helpers that wrap it.
+func (s *source) simulationCalls() []*ast.SelectorExpr {
+	return slices.Concat(
+		s.calls("testing/synctest", "Test", "Wait"),
+		s.calls(module+"/rpc/internal/rpctest", "Simulate", "SimulateAlone"),
+		s.calls(module+"/rpc/internal/servertest", "Simulate"),
+	)
 }
 
 // outside returns the file's declarations that run in real time.

@@ -1,5 +1,7 @@
 // Package rpctest runs members and connects to them, for the tests of rpc and its subpackages. It works in fake time and on any network.
-// It does not import rpc, so that the tests inside that package can use it.
+//
+// A [Member] is a whole server with clients and helper methods. This package does not import rpc, so that the tests inside that package
+// can use it. The tests of the packages below rpc start their members with package servertest.
 package rpctest
 
 import (
