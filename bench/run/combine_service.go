@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"strconv"
 	"sync"
 	"time"
 
@@ -82,13 +81,13 @@ type combineWorker struct{}
 func (combineWorker) defineFlags(*flag.FlagSet) {}
 
 func (combineWorker) run(ctx context.Context) error {
-	slots, err := strconv.Atoi(os.Getenv("BENCH_SLOTS"))
+	slots, err := intVariable("BENCH_SLOTS")
 	if err != nil {
-		return fmt.Errorf("BENCH_SLOTS: %w", err)
+		return err
 	}
-	size, err := strconv.Atoi(os.Getenv("BENCH_SIZE"))
+	size, err := intVariable("BENCH_SIZE")
 	if err != nil {
-		return fmt.Errorf("BENCH_SIZE: %w", err)
+		return err
 	}
 	sendOne := func(ctx context.Context, number int) error { return sendNumbers(ctx, []int{number}) }
 	if size > 0 {

@@ -27,9 +27,9 @@ type napWorker struct{}
 func (napWorker) defineFlags(*flag.FlagSet) {}
 
 func (napWorker) run(ctx context.Context) error {
-	slots, err := strconv.Atoi(os.Getenv("BENCH_SLOTS"))
+	slots, err := intVariable("BENCH_SLOTS")
 	if err != nil {
-		return fmt.Errorf("BENCH_SLOTS: %w", err)
+		return err
 	}
 	log, err := os.OpenFile(os.Getenv("BENCH_LOG"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
@@ -55,3 +55,12 @@ func (napWorker) run(ctx context.Context) error {
 }
 
 func unixSeconds() float64 { return float64(time.Now().UnixMicro()) / 1e6 }
+
+// intVariable returns the integer in an environment variable.
+func intVariable(name string) (int, error) {
+	value, err := strconv.Atoi(os.Getenv(name))
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", name, err)
+	}
+	return value, nil
+}
