@@ -16,6 +16,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the 'rowlock schedule' command and its subcommands get, list, history, trigger and
+// delete. A tick is one scheduled time of a schedule. A run is the task, workflow or batch that a
+// tick or a manual trigger creates. A tick may create no run, for example if the overlap policy
+// skips it because the previous run is unfinished.
+
 // Command returns the 'rowlock schedule' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -87,13 +92,13 @@ func listCommand(p *cli.Program) *cobra.Command {
 		"list only paused schedules, with who paused them and why")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		none := "No schedules: create one with 'rowlock schedule put'."
+		emptyMessage := "No schedules: create one with 'rowlock schedule put'."
 		if *unhealthy {
-			none = "No unhealthy schedules."
+			emptyMessage = "No unhealthy schedules."
 		}
 		rows := render.Schedules(p.Now())
 		if *paused {
-			none = "No paused schedules."
+			emptyMessage = "No paused schedules."
 			rows = render.PausedSchedules(p.Now())
 		}
 
@@ -108,12 +113,15 @@ func listCommand(p *cli.Program) *cobra.Command {
 					Paused:    *paused,
 				})
 				list := render.NewSchedules(resp.GetSchedules())
-				if *paused { // Older servers ignore the filter.
+
+				// An older server ignores the request's Paused field and returns running schedules too, so
+				// the page is filtered again here.
+				if *paused {
 					list = slices.DeleteFunc(list, func(s render.Schedule) bool { return !s.Paused })
 				}
 				return list, resp, err
 			}
-			return cli.List(p, page, out, rows, none, fetch)
+			return cli.List(p, page, out, rows, emptyMessage, fetch)
 		})
 	}
 	return cmd
@@ -158,6 +166,9 @@ func readTicks(
 	}
 
 	ticks := render.NewTicks(resp.GetTicks())
+
+	// The history has the ID of each tick's run, but not how the run ended. That takes one more
+	// request for each tick.
 	err = forEachConcurrently(ctx, len(ticks), func(ctx context.Context, i int) error {
 		return fillTickResult(ctx, c, &ticks[i], req.GetStale())
 	})
@@ -170,7 +181,8 @@ func fillTickResult(
 	ctx context.Context, c *cli.Connection, tick *render.Tick, stale bool,
 ) (err error) {
 	switch {
-	case tick.Outcome != render.Fired: // Any ID belongs to the run that blocked this tick.
+	case tick.Outcome != render.Fired:
+		// The tick created no run. If it has an ID, that is the ID of the earlier run that blocked it.
 	case tick.TaskID != "":
 		req := &rowlockv1.GetTaskRequest{Id: tick.TaskID, OmitPayload: true, Stale: stale}
 		var resp *rowlockv1.GetTaskResponse
@@ -218,22 +230,23 @@ trigger with the same {{nominal_date}} may.`,
 
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	var id string
-	cli.RequestIDVar(cmd.Flags(), &id)
+	var requestID string
+	cli.RequestIDVar(cmd.Flags(), &requestID)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if id == "" {
-			id = cli.NewRequestID()
+		if requestID == "" {
+			requestID = cli.NewRequestID()
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return triggerSchedule(ctx, p, c, out, args[0], id)
+			return triggerSchedule(ctx, p, c, out, args[0], requestID)
 		})
 	}
 	return cmd
 }
 
-// triggerSchedule starts a run of the named schedule, and prints the ID of what it created. On
-// stderr, it names the runs that the new one replaced, and those that have failed.
+// triggerSchedule starts a run of the named schedule, and prints the ID of the task, workflow or
+// batch that was created. On stderr, it names the waiting runs that the new run replaced, and the
+// earlier runs that have failed.
 func triggerSchedule(
 	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, name, requestID string,
 ) error {
@@ -260,6 +273,8 @@ func triggerSchedule(
 		}
 		return out.Print(result, nil /* table */)
 	}
+
+	// The overlap policy has postponed the run, so there is no ID to print yet.
 	if resp.GetQueued() {
 		fmt.Fprintln(p.Stderr, "Queued: the task is enqueued when the previous run finishes.")
 		return nil
@@ -268,19 +283,20 @@ func triggerSchedule(
 	return err
 }
 
-// describeFailedRun names a run that has a dead letter, and the command that retries it. Only the
-// user knows whether its work was redone.
+// describeFailedRun returns a message that names a run with a dead letter, and the command that
+// retries it. The retry is left to the user, who alone knows whether another run has done the same
+// work since.
 func describeFailedRun(run *rowlockv1.FailedRun) string {
-	dead := run.GetTaskId()
+	retryArgs := run.GetTaskId()
 	switch {
 	case run.GetWorkflowId() != "":
-		dead = fmt.Sprintf("--where 'workflow_id == %q'", run.GetWorkflowId())
+		retryArgs = fmt.Sprintf("--where 'workflow_id == %q'", run.GetWorkflowId())
 	case run.GetBatchId() != "":
-		dead = fmt.Sprintf("--where 'batch_id == %q'", run.GetBatchId())
+		retryArgs = fmt.Sprintf("--where 'batch_id == %q'", run.GetBatchId())
 	}
 	return fmt.Sprintf(
 		"The run of %s failed, and a trigger does not retry it. If no other run does its work, retry it: rowlock dlq retry %s",
-		run.GetNominalAt().AsTime().Format(time.RFC3339), dead)
+		run.GetNominalAt().AsTime().Format(time.RFC3339), retryArgs)
 }
 
 func deleteCommand(p *cli.Program) *cobra.Command {

@@ -14,6 +14,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// The API can only store a whole schedule. 'rowlock schedule set' therefore reads the schedule,
+// applies the flags that were given, and stores the result. A schedule's template is the task,
+// workflow or batch that each of its ticks enqueues.
+
 func setCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME [QUEUE]",
@@ -40,7 +44,7 @@ failure handler and its queue, and --on-failure none removes them.`,
 		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
 			return cli.Usagef("nothing to change; 'rowlock help schedule set' lists the flags")
 		}
-		part, err := put.task.Changes(p, cmd.Flags())
+		taskChanges, err := put.task.Changes(p, cmd.Flags())
 		if err != nil {
 			return err
 		}
@@ -56,7 +60,7 @@ failure handler and its queue, and --on-failure none removes them.`,
 			if err := put.change(cmd.Flags(), schedule); err != nil {
 				return err
 			}
-			if err := put.updateTemplate(p, cmd.Flags(), schedule, part, args[1:]); err != nil {
+			if err := put.updateTemplate(p, cmd.Flags(), schedule, taskChanges, args[1:]); err != nil {
 				return err
 			}
 			stored, err := send(ctx, p, c, put.put(schedule))
@@ -64,7 +68,9 @@ failure handler and its queue, and --on-failure none removes them.`,
 				return err
 			}
 
-			// This update adds one to the revision, or nothing if it makes no change.
+			// Storing the schedule adds one to its revision, or nothing if the schedule is unchanged. A
+			// larger difference means that another client changed the schedule between the read and the
+			// write above, and that its change is lost.
 			if !put.dryRun && stored.GetRevision()-schedule.GetRevision() > 1 {
 				fmt.Fprintf(p.Stderr,
 					"This update overwrote a concurrent change to schedule %s: review the result.\n",
@@ -78,10 +84,11 @@ failure handler and its queue, and --on-failure none removes them.`,
 
 // anyChanged reports whether any schedule flag other than --dry-run was set.
 func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
-	// flags also has the flags for the connection and the output, so a new set provides the names.
-	own := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(schedulePut).add(own)
-	own.VisitAll(func(flag *pflag.Flag) {
+	// Flags such as --addr and --output are in flags too, but do not change the schedule. Registering
+	// the schedule flags in an empty set yields the names of those that do.
+	scheduleFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(schedulePut).add(scheduleFlags)
+	scheduleFlags.VisitAll(func(flag *pflag.Flag) {
 		if flag.Name != "dry-run" && flags.Changed(flag.Name) {
 			given = true
 		}
@@ -89,25 +96,27 @@ func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
 	return given
 }
 
-// updateTemplate changes what each tick enqueues. --workflow and --batch replace the template, and
-// task flags are merged into the existing task.
+// updateTemplate changes what each tick of schedule enqueues. --workflow and --batch replace the
+// whole template. Otherwise taskChanges, which holds the values of the task flags, is merged into
+// the existing task. queue holds the command's QUEUE argument, and is empty if that was omitted.
 func (s *schedulePut) updateTemplate(
 	p *cli.Program, flags *pflag.FlagSet,
-	to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string,
+	schedule *rowlockv1.Schedule, taskChanges *rowlockv1.NewTask, queue []string,
 ) error {
 	if flags.Changed("workflow") || flags.Changed("batch") {
-		return s.readTemplate(p, flags, to, queue)
+		return s.readTemplate(p, flags, schedule, queue)
 	}
 
-	if template := to.GetTask(); template != nil {
-		mergeTask(flags, template, part)
+	if template := schedule.GetTask(); template != nil {
+		mergeTask(flags, template, taskChanges)
 		if len(queue) > 0 {
 			template.Queue = queue[0]
 		}
 		return nil
 	}
 
-	// The schedule submits a workflow or a batch.
+	// The template is a workflow or a batch, so there is no single task to which a task flag or a
+	// queue could apply.
 	if flag := s.changedTaskFlag(""); flag != "" {
 		return cli.Usagef(
 			"--%s applies only to single-task schedules: change this schedule's tasks with --workflow or --batch",
@@ -121,9 +130,12 @@ func (s *schedulePut) updateTemplate(
 	return nil
 }
 
-// mergeTask applies the task flags that were set, whose values are in part, to a schedule's task.
-func mergeTask(flags *pflag.FlagSet, template, part *rowlockv1.NewTask) {
-	// proto.Merge adds to maps and ignores zero values, so these fields are cleared first.
+// mergeTask applies the task flags that were set to template, which is a schedule's task. changes
+// holds the values of those flags.
+func mergeTask(flags *pflag.FlagSet, template, changes *rowlockv1.NewTask) {
+	// proto.Merge adds to maps and ignores zero values, so on its own it could neither replace the
+	// labels nor apply --ttl 0. The field of each such flag is therefore cleared first. --label keeps
+	// task.ImportLabel, which records the import that the schedule belongs to.
 	isUserLabel := func(name, _ string) bool { return name != task.ImportLabel }
 	resets := map[string]func(){
 		"label":             func() { maps.DeleteFunc(template.Labels, isUserLabel) },
@@ -144,16 +156,18 @@ func mergeTask(flags *pflag.FlagSet, template, part *rowlockv1.NewTask) {
 		}
 	}
 
-	// Fixed delays and exponential backoff are mutually exclusive.
+	// A backoff is either a list of fixed delays or exponential. Merging could mix the two forms, or
+	// append to the old list, so the old backoff is dropped if either side has fixed delays.
 	hadFixedDelays := len(template.GetBackoff().GetDelaysSeconds()) > 0
-	if part.GetBackoff() != nil && (flags.Changed("retry-delays") || hadFixedDelays) {
+	if changes.GetBackoff() != nil && (flags.Changed("retry-delays") || hadFixedDelays) {
 		template.Backoff = nil
 	}
 
-	proto.Merge(template, part)
+	proto.Merge(template, changes)
 
-	// These values remove their options.
-	if part.GetOnFailure().GetKind() == "none" {
+	// The flags --on-failure none, --give-up-after 0 and --cost 0 ask to remove an option, but the
+	// merge has stored them as ordinary values.
+	if changes.GetOnFailure().GetKind() == "none" {
 		template.OnFailure = nil
 	}
 	if template.GetGiveUpAfterSeconds() == 0 {

@@ -12,12 +12,17 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 )
 
+// A server that other machines can reach should use TLS and authenticate its clients, by token or
+// by client certificate. A bootstrap token file turns token authentication on. This file reads
+// those settings, and builds the errors that tell an operator what is missing. Package server
+// decides when such an error stops the server.
+
 // accessFlags configure authentication and the audit file.
 type accessFlags struct {
-	bootstrap string // the path of the bootstrap token file
-	anonymous bool
+	bootstrap string // the path of the bootstrap token file; empty if tokens are not used
+	anonymous bool   // requests without a token get full access
 	oidc      issuerFlags
-	insecure  bool
+	insecure  bool // the operator accepts ports without TLS or authentication
 
 	auditFile  string
 	auditSize  cli.ByteSize
@@ -43,8 +48,9 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 		"audit-files")
 }
 
-// insecureVariable follows advice to pass --insecure. An argument of 'docker run' would replace the
-// image's whole command.
+// insecureVariable is appended to the error messages that suggest --insecure. It offers the
+// environment variable to users of containers, because an argument of 'docker run' would replace
+// the image's whole command instead of adding a flag to it.
 const insecureVariable = " (in a container, set ROWLOCK_INSECURE=true)"
 
 // addInsecure registers --insecure, which only 'rowlock server' has.
@@ -54,8 +60,9 @@ func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	cli.Settings(flags, "insecure")
 }
 
-// findCredentials fills in the settings from --credentials-dir. The directory may be missing,
-// because the container image and the Debian package always name one.
+// findCredentials points the TLS and token file flags that are not set at the files in
+// --credentials-dir. A missing directory is only a warning, because the container image and the
+// Debian package always set the flag, whether or not there are credentials.
 func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 	mounted, err := s.credentials.Mounted()
 	if err != nil {
@@ -76,14 +83,16 @@ func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 		cli.CredentialToken: &s.access.bootstrap,
 	}
 	s.credentials.Fill(files)
-	// A cluster may rely on client certificates alone, so the token is used but not required.
+	// Fill has picked up the token file if it exists. A cluster that requires client certificates may
+	// do without tokens, so Require must not insist on that file.
 	if s.secure.clients {
 		delete(files, cli.CredentialToken)
 	}
 	return s.credentials.Require(files)
 }
 
-// open validates the flags and reads the bootstrap token file, if one is set.
+// open validates the flags and reads the bootstrap token file, if one is set. security is nil if
+// the server does not use TLS.
 func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	if a.auditSize < 1<<16 || a.auditFiles < 0 {
 		return access.Bootstrap{}, cli.Usagef(
@@ -115,9 +124,9 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	return bootstrap, nil
 }
 
-// reachable returns the flag of the first listener that other machines can reach, or "" if there is
-// none.
-func reachable(listeners []listener) string {
+// firstReachableFlag returns the name of the flag, such as "api-addr", of the first listener that
+// other machines can reach. It returns "" if all listeners are on loopback addresses.
+func firstReachableFlag(listeners []listener) string {
 	for _, l := range listeners {
 		if server.Reachable(l.addr) {
 			return l.flag
@@ -126,18 +135,23 @@ func reachable(listeners []listener) string {
 	return ""
 }
 
-// exposed returns an error if other machines can reach a port that is not protected. Such a server
-// refuses to bootstrap a cluster; a member of an existing cluster only logs a warning.
+// exposed returns an error if other machines can reach a port that lacks TLS or authentication,
+// unless --insecure is set. security is nil if the server does not use TLS.
+//
+// The error does not stop the server at once. A server returns it when it would bootstrap a new
+// cluster, and a member of an existing cluster only logs a warning.
 func (a *accessFlags) exposed(
 	listeners []listener, security *cert.Security, credentialsDir string,
 ) error {
-	port := reachable(listeners)
-	if port == "" || a.insecure {
+	flagName := firstReachableFlag(listeners)
+	if flagName == "" || a.insecure {
 		return nil
 	}
 
 	const help = " (see 'rowlock cert' and 'rowlock token new')"
 	var remedy string
+
+	// TLS is checked first, and then authentication.
 	switch {
 	case security == nil && a.bootstrap == "" && credentialsDir != "":
 		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + credentialsDir + help
@@ -148,21 +162,22 @@ func (a *accessFlags) exposed(
 	case security.Plaintext:
 		remedy = "remove --tls-accept-plaintext"
 	case security.Clients:
-		return nil
+		return nil // client certificates provide the authentication
 	case a.bootstrap == "":
 		remedy = "set --bootstrap-token-file" + help
 	case a.anonymous:
 		remedy = "remove --accept-anonymous"
 	default:
-		return nil
+		return nil // the server requires both TLS and tokens
 	}
 
 	return cli.Exitf(cli.ExitRefused,
 		"--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureVariable,
-		port, remedy)
+		flagName, remedy)
 }
 
-// authRequiredError adds advice to the error of a server that lacks credentials.
+// authRequiredError adds the remedies to err, with which the server has refused to run on a
+// non-loopback address without authentication.
 func (s *serveFlags) authRequiredError(err error) error {
 	var remedy string
 	switch {
@@ -177,5 +192,5 @@ func (s *serveFlags) authRequiredError(err error) error {
 	return cli.Exitf(cli.ExitRefused,
 		"%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
 			"'rowlock server --insecure'"+insecureVariable,
-		err, reachable(s.listeners()), remedy, s.dataDir)
+		err, firstReachableFlag(s.listeners()), remedy, s.dataDir)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// config converts the flags to a server configuration. It reads the credential files and probes the
-// backup destinations.
+// config converts the flags to a server configuration. It also reads the credential files and
+// checks the backup destinations. embedded is the worker that runs inside the server, or nil.
 func (s *serveFlags) config(
 	ctx context.Context, p *cli.Program, member *memberFlags,
 	embedded *embeddedWorker, logger *slog.Logger,
@@ -48,13 +48,13 @@ func (s *serveFlags) config(
 		issuer.LogTo(logger)
 	}
 
-	archive, schedule, err := s.destinations(ctx, p.Version, logger)
+	logArchive, backups, err := s.destinations(ctx, p.Version, logger)
 	if err != nil {
 		return nil, err
 	}
 
 	return &server.Config{
-		Node: s.nodeConfig(member, archive),
+		Node: s.nodeConfig(member, logArchive),
 		API: rpc.Config{
 			APIAddr:          s.apiAddr,
 			HTTPAddr:         s.httpAddr,
@@ -78,19 +78,20 @@ func (s *serveFlags) config(
 			Keep: s.access.auditFiles,
 		},
 		Memory:        s.memory.config(),
-		Backups:       schedule,
+		Backups:       backups,
 		ShutdownDelay: member.shutdownDelay,
 		AddProcessors: p.Getenv("GOMAXPROCS") == "",
 		Version:       p.Version,
 		Security:      security,
 		Logger:        logger,
 		Now:           p.Now,
-		Reachable:     reachable(s.listeners()) != "",
+		Reachable:     firstReachableFlag(s.listeners()) != "",
 		Insecure:      s.access.insecure,
 	}, nil
 }
 
-// nodeConfig returns the configuration of the member's Raft node and storage.
+// nodeConfig returns the configuration of the member's Raft node and storage. archive configures
+// the log archive.
 func (s *serveFlags) nodeConfig(member *memberFlags, archive *raftfsm.ArchiveConfig) raftfsm.Config {
 	raft := member.raft()
 	raft.ArchiveBytes = uint64(s.archive.Keep)

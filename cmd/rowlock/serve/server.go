@@ -71,7 +71,10 @@ second. SIGHUP reloads certificates.`,
 		if err := member.complete(); err != nil {
 			return err
 		}
-		if !*withWorker { // Ignore worker settings, which may come from a shared config file.
+
+		// Without --with-worker, settings such as --exec are ignored instead of rejected, because they
+		// may come from a configuration file that the server shares with workers.
+		if !*withWorker {
 			return runMember(cmd.Context(), p, serve, member, nil /* embedded */)
 		}
 
@@ -99,9 +102,9 @@ type memberFlags struct {
 	bootstrapExpect int
 	maxVoters       int
 	maxFeatureLevel uint32
-	taskIDsFromOne  bool
+	taskIDsFromOne  bool // a new cluster numbers its tasks from 1; set only by 'rowlock dev'
 	leaveOnStop     bool
-	statefulSet     string
+	statefulSet     string           // NAMESPACE/NAME of a Kubernetes StatefulSet, or empty
 	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty
 	shutdownDelay   time.Duration
 	raftProfile     string
@@ -138,7 +141,8 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 		"statefulset", "statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
 }
 
-// raft returns the Raft timeouts of the selected profile, which complete has validated.
+// raft returns the Raft timeouts that --raft-profile selects. It ignores an unknown profile,
+// because memberFlags.complete has already rejected that.
 func (m *memberFlags) raft() raftfsm.RaftConfig {
 	config, _ := server.RaftProfile(m.raftProfile)
 	return config
@@ -199,7 +203,9 @@ func (m *memberFlags) complete() error {
 	return nil
 }
 
-// explainNodeID adds the remedy to the error of a data directory that has another node ID.
+// explainNodeID adds a remedy to err if the data directory was created under a different node ID.
+// The default node ID is the host name, so renaming a host is enough to cause that error. Other
+// errors are returned unchanged.
 func (m *memberFlags) explainNodeID(dataDir string, err error) error {
 	if !errors.Is(err, identity.ErrOtherNode) {
 		return err
@@ -212,15 +218,17 @@ func (m *memberFlags) explainNodeID(dataDir string, err error) error {
 	return err
 }
 
-// checkCanStart rejects an empty data directory unless --bootstrap-expect or --join is set, so that
-// a new cluster is never formed by accident. An unfinished restore passes this check, because
-// opening the directory reports it with advice on how to continue.
+// checkCanStart rejects a data directory without state unless --bootstrap-expect or --join is set,
+// so that a new cluster is never formed by accident.
+//
+// A directory with an unfinished restore passes this check. The server fails later, when it opens
+// the directory, with a more useful error that says how to continue the restore.
 func (m *memberFlags) checkCanStart(dataDir string) error {
 	if m.bootstrapExpect > 0 || len(m.join) > 0 {
 		return nil
 	}
-	begun, err := cli.HasBegun(dataDir)
-	if err == nil && !begun {
+	hasState, err := cli.HasBegun(dataDir)
+	if err == nil && !hasState {
 		return cli.Exitf(cli.ExitRefused,
 			"no state in data directory %s: form a new cluster with --bootstrap-expect 1, or join one with --join",
 			dataDir)

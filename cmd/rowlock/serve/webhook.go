@@ -14,11 +14,18 @@ import (
 	"github.com/rowlock/rowlock/worker/webhook"
 )
 
-// batchOutage is how long a worker with --until-empty waits for a failing endpoint. It must exit
-// even if the endpoint never recovers.
+// This file has the flags for two kinds of outgoing HTTP requests: those with which a worker
+// delivers tasks to the URL of --http, and those with which a server sends alerts to webhooks. Both
+// take the same credential files.
+
+// batchOutage is how long a worker with --until-empty pauses for a failing endpoint. After that,
+// failures count as attempts again. Such a worker is a batch job, which must exit even if the
+// endpoint never recovers.
 const batchOutage = 15 * time.Second
 
-// addCredentialFlags registers the flags for the files that authenticate some requests.
+// addCredentialFlags registers the flags that name the credential files for outgoing requests.
+// prefix starts each flag's name, as "http" does in --http-secret-file. requests describes the
+// requests in the help text.
 func addCredentialFlags(
 	flags *pflag.FlagSet, credentials *outbound.Credentials, prefix, requests string,
 ) {
@@ -54,12 +61,15 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	}
 
 	config := webhook.Config{
-		URL:         f.url,
-		Snooze:      f.snooze,
-		Patience:    f.busyFor,
-		Timeout:     unlimited,
-		HoldKey:     f.holdKey,
-		PauseWorker: f.maxTasks == 0, // Probes would use up --max-tasks.
+		URL:      f.url,
+		Snooze:   f.snooze,
+		Patience: f.busyFor,
+		Timeout:  unlimited,
+		HoldKey:  f.holdKey,
+
+		// A paused worker keeps trying tasks to find out whether the endpoint has recovered. Those
+		// tries would use up --max-tasks, so a worker with that limit does not pause.
+		PauseWorker: f.maxTasks == 0,
 
 		SecretFile: credentials.SecretFile,
 		HeaderFile: credentials.HeaderFile,
@@ -88,8 +98,8 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 // alertFlags configure the notifications of alerts, and how a server authenticates to their webhooks.
 type alertFlags struct {
 	alert.Credentials
-	dashboard string
-	refusal   error // see rpc.Config.AlertRefusal
+	dashboard string // the URL to which notifications link
+	refusal   error  // if set, as by --drill, no webhook is called and notifications fail with it
 }
 
 func (a *alertFlags) add(flags *pflag.FlagSet) {
@@ -101,6 +111,8 @@ func (a *alertFlags) add(flags *pflag.FlagSet) {
 	addCredentialFlags(flags, &a.Files, "alert", "requests to --alert-urls")
 }
 
+// check validates the flags. The credential files are sent only to the webhooks in --alert-urls, so
+// each of the two is useless without the other.
 func (a *alertFlags) check() error {
 	hasFiles := a.Files != (outbound.Credentials{})
 	switch {

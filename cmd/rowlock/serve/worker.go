@@ -106,7 +106,8 @@ type workerRun struct {
 	otlpEndpoint string
 }
 
-// addStandalone registers the flags of 'rowlock worker' that workerFlags.add does not.
+// addStandalone registers the remaining flags of 'rowlock worker'. workerFlags.add registers those
+// that it shares with a server's embedded worker.
 func (r *workerRun) addStandalone(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&r.flags.queues, "queues", nil,
 		"queue names or patterns such as 'tenant-*', as Q[=WEIGHT],…")
@@ -173,16 +174,20 @@ func (r *workerRun) runE(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer flush()
+
+	// Each of these calls takes effect here, and returns the function that undoes it. The first keeps
+	// SIGHUP and SIGPIPE from killing the process. The second collects the exit status of orphaned
+	// processes if the worker is process 1 of a container.
 	defer catchSignals()()
 	defer exec.ReapOrphans(0 /* patience */)()
 
-	// Shut down gracefully if the terminal is closed.
+	// SIGHUP means that the terminal was closed. Treat it as a request for a graceful shutdown.
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer stop()
 
 	if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil {
 		accepting := awaitHTTP(ctx, target, logger)
-		if !accepting {
+		if !accepting { // the worker was stopped while it waited
 			return export.close()
 		}
 	}
@@ -213,7 +218,8 @@ func runWorker(
 	}
 	defer func() { err = errors.Join(err, stopExport()) }()
 
-	// Log a line once the worker is ready. Run may return before that.
+	// Log a line once the worker is ready. Run may return before the worker is ever ready, so the
+	// goroutine has its own context, which is cancelled after Run.
 	announce, stop := context.WithCancel(ctx)
 	announced := make(chan struct{})
 	go func() {
@@ -241,7 +247,9 @@ func runWorker(
 	return err
 }
 
-// workerKinds are the kinds that a worker runs. Without any, it runs all tasks except failure tasks.
+// workerKinds are the task kinds that a worker runs. plain has the kinds of ordinary tasks. failure
+// has the kinds of failure tasks, which the cluster creates when a task with a failure handler
+// becomes a dead letter. If both are empty, the worker runs all ordinary tasks.
 type workerKinds struct{ plain, failure []string }
 
 // register registers handler once for each kind. A kind in both lists is a failure kind.
@@ -280,22 +288,24 @@ type workerFlags struct {
 	// The handler that runs a program.
 	exec       string
 	crontab    bool
-	env        []string // added to the environment of exec
-	sendOutput bool
-	stepAsRun  bool
+	env        []string // added to the program's environment
+	sendOutput bool     // send the program's stderr to the servers
+	stepAsRun  bool     // treat 'rowlock step run' as 'rowlock step exec'
 
 	// The handler that calls a URL.
 	url         string
 	awaitHTTP   bool
 	credentials outbound.Credentials
-	busyStatus  []string
-	busyFor     time.Duration
-	holdKey     bool
+	busyStatus  []string      // further status codes that are treated like 503
+	busyFor     time.Duration // the task age after which 429 and 503 count as failed attempts
+	holdKey     bool          // a 429 delays all tasks with the same fair key
 
+	// Payload encryption.
 	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
-	refusePlain bool
-	grace       time.Duration
-	snooze      time.Duration
+	refusePlain bool            // dead-letter the tasks whose payloads are not encrypted
+
+	grace  time.Duration // how long running tasks may take to finish at shutdown
+	snooze time.Duration // the default delay of a task that its handler postpones
 }
 
 func (f *workerFlags) add(flags *pflag.FlagSet) {
@@ -338,16 +348,21 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 }
 
 const (
-	// unlimited stands for no time limit.
+	// unlimited stands for no time limit, in a setting that requires a duration.
 	unlimited = 100 * 365 * 24 * time.Hour
-	// crontabGrace is long because cron lets its jobs finish, and finite so that a hung job cannot
-	// block a restart.
+
+	// crontabGrace is the default --grace-period with --crontab. It is long because cron lets its
+	// jobs finish, and finite so that a hung job cannot block a restart.
 	crontabGrace = time.Hour
-	// crontabConcurrency is high because cron has no limit, and a run expires if it waits for a minute.
+
+	// crontabConcurrency is the default --concurrency with --crontab. It is high because cron runs
+	// any number of jobs at once, and because the task of an imported job expires if it waits a
+	// minute for a worker.
 	crontabConcurrency = 256
 )
 
-// completeCrontab checks --crontab, and sets the defaults for the tasks of 'schedule import'.
+// completeCrontab checks --crontab. If it is set, the flags that were not given get defaults that
+// suit the cron jobs that 'rowlock schedule import' has converted.
 func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	if !f.crontab {
 		return nil
@@ -371,8 +386,9 @@ func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkKeys rejects --refuse-plain-payloads without keys, because such a worker could not run any
-// task.
+// checkKeys rejects --refuse-plain-payloads without --payload-keys, in which case codec is nil.
+// Such a worker could not run any task: it would refuse unencrypted payloads, and could not decrypt
+// the others.
 func (f *workerFlags) checkKeys(codec client.Codec) error {
 	if f.refusePlain && codec == nil {
 		return cli.Usagef("--refuse-plain-payloads requires --payload-keys")
@@ -408,7 +424,8 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 		return config, nil, err
 	}
 	if f.grace == 0 {
-		config.GracePeriod = -1 // zero would select the SDK's default
+		// The SDK reads zero as its default grace period, and a negative value as none.
+		config.GracePeriod = -1
 	}
 
 	var err error
@@ -465,8 +482,11 @@ func (f *workerFlags) checkRanges() error {
 	return nil
 }
 
-// parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern. If optional
-// is not empty, it is the term for N in errors, and N can be omitted and defaults to 1.
+// parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern, and returns N
+// for each Q.
+//
+// optional selects between two forms. If it is empty, N is required. Otherwise N may be omitted and
+// defaults to 1, and optional is what errors call N, such as "weight".
 func parseQueues(flag string, queues []string, optional string) (map[string]int, error) {
 	numbers := map[string]int{}
 	for _, value := range queues {
@@ -481,6 +501,8 @@ func parseQueues(flag string, queues []string, optional string) (map[string]int,
 			}
 		}
 
+		// A pattern is valid if it becomes a valid queue name when each wildcard is replaced with a
+		// letter.
 		if !taskfile.QueueName(strings.ReplaceAll(name, "*", "x")) {
 			return nil, cli.Usagef(
 				"%s %q: a queue name is up to 128 letters, digits, '.', '_' and '-', "+
