@@ -8,15 +8,29 @@ import (
 
 // This file chooses the rows that a relay sends next.
 //
-// A head is a row that waits for no earlier row (backlog.go). A batch takes heads from the lanes
-// (lane.go), and puts behind each head the rows that wait only for it and for each other. Such a
-// chain is sent in order, and different chains are sent concurrently (send.go).
+// Rows that share a singleton key or a unique key must be enqueued in the table's order, so a row
+// waits for the earlier rows with its keys. A head is a row that is due and waits for no earlier
+// row. A batch consists of chains: each is a head, followed by rows that wait only for it and for
+// each other. A chain is sent in order, and different chains are sent concurrently (send.go).
+//
+// The heads of each queue wait in a lane (lane.go), which keeps the relay from flooding a full
+// queue with requests. The lane's room is the number of rows that one batch may take from it. The
+// room shrinks when the queue refuses rows for lack of capacity. If the queue accepts none, the
+// lane sends only one row per outboxProbe, the probe, and has no room in between. A head that has
+// not failed before is sent even then, because only a request shows whether the queue refuses it.
+//
+// A row is in doubt if its sent_at column is set: an earlier request may have enqueued it.
 
-// chain is a head and rows that wait for it, which are sent one after the other. A chain has a row
-// only after all earlier rows that share a key with it, so the chains of a batch share no key.
+// chain is a head and the rows that wait for it, in the order in which they are sent.
+//
+// A row joins a chain only if every earlier row that shares a key with it is already in that chain.
+// Two chains of a batch therefore never share a key.
 type chain struct {
-	rows    []*entry
-	visited int // the rows before this one have no successor that could join
+	rows []*entry
+
+	// visited is the index in rows at which extend resumes its search. The rows before that index
+	// have no successor that can join the chain.
+	visited int
 }
 
 func (c *chain) head() *entry { return c.rows[0] }
@@ -24,9 +38,9 @@ func (c *chain) head() *entry { return c.rows[0] }
 // batch is the rows that a relay claims and sends together.
 type batch struct {
 	chains  []*chain
-	chainOf map[*entry]*chain
-	began   time.Time
-	taken   map[*lane]int // the number of paced rows
+	chainOf map[*entry]*chain // the chain of each row in the batch
+	began   time.Time         // when the batch was chosen; the room of a lane is read as of this time
+	taken   map[*lane]int     // how many of the batch's rows count against each lane's room
 }
 
 // nextBatch takes heads from the lanes in turn, and then lengthens their chains evenly.
@@ -34,35 +48,50 @@ func (b *backlog) nextBatch(now time.Time) *batch {
 	b.queueHeads(now)
 	next := &batch{chainOf: map[*entry]*chain{}, began: now, taken: map[*lane]int{}}
 
-	// Each round takes one head from each lane, and drops the lanes that have none to give.
+	// Each round takes one head from each lane, so that a busy queue cannot fill the batch while
+	// others wait. A lane that gives no head drops out.
 	var lanes []*lane
 	for _, lane := range b.lanes {
 		lanes = append(lanes, lane)
 	}
 	for len(lanes) > 0 {
-		lanes = slices.DeleteFunc(lanes, func(lane *lane) bool {
-			return next.isFull() || !b.begin(next, lane)
-		})
+		remaining := lanes[:0]
+		for _, lane := range lanes {
+			if next.isFull() {
+				break
+			}
+			began := b.begin(next, lane)
+			if began {
+				remaining = append(remaining, lane)
+			}
+		}
+		lanes = remaining
 	}
 
 	// Each round adds one row to each chain, and drops the chains that cannot grow.
 	growing := slices.Clone(next.chains)
 	for len(growing) > 0 {
-		growing = slices.DeleteFunc(growing, func(chain *chain) bool {
-			return next.isFull() || !next.hasRoom(chain.head().lane) || !b.extend(next, chain)
-		})
+		remaining := growing[:0]
+		for _, chain := range growing {
+			if next.isFull() || !next.hasRoom(chain.head().lane) {
+				continue
+			}
+			grew := b.extend(next, chain)
+			if grew {
+				remaining = append(remaining, chain)
+			}
+		}
+		growing = remaining
 	}
 	return next
 }
 
 func (t *batch) isFull() bool { return len(t.chainOf) >= outboxBatch }
 
-// hasRoom reports whether the batch may take another paced row from a lane.
+// hasRoom reports whether the batch has taken fewer rows from a lane than the lane allows.
 func (t *batch) hasRoom(lane *lane) bool { return t.taken[lane] < lane.room(t.began) }
 
-// begin starts a chain with the lane's next head, if it has one. A head with a sent_at gets its
-// whole chain, whatever the lane's room, because a rejection must renew sent_at for all rows that
-// were claimed with it.
+// begin starts a chain with the lane's next head, and reports whether the lane had one to give.
 func (b *backlog) begin(batch *batch, lane *lane) bool {
 	head := lane.pop(batch.hasRoom(lane), b.isHead)
 	if head == nil {
@@ -72,13 +101,19 @@ func (b *backlog) begin(batch *batch, lane *lane) bool {
 	started := &chain{}
 	batch.chains = append(batch.chains, started)
 	batch.add(started, head)
+
+	// If the head is in doubt, the rows behind it may have been claimed with it, and then have a
+	// sent_at too. A row whose sent_at gets too old needs an operator. A rejection of the head moves
+	// sent_at forward, but only for the rows in the batch, so this chain is extended as far as
+	// possible, even beyond the lane's room.
 	for more := head.inDoubt; more; {
 		more = b.extend(batch, started)
 	}
 	return true
 }
 
-// extend adds one row to the chain, if there is one that waits only for the chain's rows.
+// extend adds to the chain one row that waits only for the chain's rows, and reports whether it
+// did. A chain does not grow beyond outboxChain rows.
 func (b *backlog) extend(batch *batch, chain *chain) bool {
 	for ; chain.visited < len(chain.rows) && len(chain.rows) < outboxChain; chain.visited++ {
 		row := chain.rows[chain.visited]
@@ -93,8 +128,8 @@ func (b *backlog) extend(batch *batch, chain *chain) bool {
 	return false
 }
 
-// mayJoin reports whether a row is awake, is not in the batch yet, and waits only for rows of the
-// chain.
+// mayJoin reports whether a row is due, is not in the batch yet, and waits only for rows of the
+// chain. A row that is asleep is not due: it waits for its retry or for an operator.
 func (b *backlog) mayJoin(batch *batch, chain *chain, row *entry) bool {
 	waitsForOthers := func(key key) bool {
 		earlier := b.byKey[key].before(row.position)
@@ -103,11 +138,13 @@ func (b *backlog) mayJoin(batch *batch, chain *chain, row *entry) bool {
 	return !row.asleep && batch.chainOf[row] == nil && !slices.ContainsFunc(row.keys, waitsForOthers)
 }
 
-// add appends a row to a chain. Every row but a head without an error counts as paced.
+// add appends a row to a chain. The row counts against the room of the chain's lane, unless it is a
+// head that has not failed before.
 func (t *batch) add(chain *chain, row *entry) {
 	chain.rows = append(chain.rows, row)
 	t.chainOf[row] = chain
-	if row != chain.head() || row.state != waiting {
+	hasFailed := row.state != waiting
+	if row != chain.head() || hasFailed {
 		t.taken[chain.head().lane]++
 	}
 }
@@ -120,8 +157,8 @@ func (t *batch) rows() (all []*entry) {
 	return all
 }
 
-// pace adjusts the batch's lanes to its results. It skips those that were waiting for a probe,
-// which new rows must not postpone.
+// pace sets the room that the batch's lanes have in later batches, from the numbers of rows that
+// their queues accepted and refused for lack of capacity. claimed has the results by row ID.
 func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 	accepted := map[*lane]int{}
 	refused := map[*lane]int{}
@@ -130,17 +167,31 @@ func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 		case row == nil:
 		case row.enqueued:
 			accepted[entry.lane]++
-		case row.noRoom && (entry.lane.oversized || !strings.Contains(row.refusal, neverFits)):
-			// An oversized row counts only in its own lane: it says nothing about the room for others.
+		case row.showsFull(entry.lane):
 			refused[entry.lane]++
 		}
 	}
 
+	// A lane that had no room was waiting for its next probe, and gave only heads that had not failed
+	// before. It is skipped, because each refusal of such a head would postpone the probe.
 	for _, chain := range t.chains {
 		if lane := chain.head().lane; lane.room(t.began) > 0 {
 			lane.adjust(accepted[lane], refused[lane], now) // idempotent, so a lane may have several chains
 		}
 	}
+}
+
+// showsFull reports whether the row's refusal is a reason to slow down its lane.
+//
+// A payload that exceeds the queue's max_bytes is refused even by an empty queue, which says
+// nothing about the capacity for other rows. That refusal counts only in the separate lane that
+// such oversized rows have.
+func (l *outboxRow) showsFull(lane *lane) bool {
+	if !l.noRoom {
+		return false
+	}
+	tooLarge := strings.Contains(l.refusal, neverFits)
+	return lane.oversized || !tooLarge
 }
 
 // results returns the IDs of the enqueued rows, and the updates of the other claimed rows.
@@ -152,7 +203,8 @@ func (t *batch) results(claimed map[string]*outboxRow) (enqueued []string, updat
 			enqueued = append(enqueued, row.id)
 		default:
 			change := row.update()
-			// Only a chain whose head is in doubt is certain to be whole; see begin.
+			// The sent_at of a head and of the rows behind it must move forward together. Only if the
+			// head is in doubt has begin put all of those rows into the batch.
 			change.Renew = change.Renew && t.chainOf[entry].head().inDoubt
 			updates = append(updates, change)
 		}

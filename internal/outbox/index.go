@@ -9,13 +9,18 @@ import (
 	"time"
 )
 
-// index keeps a backlog up to date with the table. The table has no index on keys or states, so the
-// relay reads each row once, and after that only looks up given positions. Its other reads have a
-// fixed rate; see sweep.
+// index keeps a backlog, the relay's copy in memory of the outbox table, up to date. A row is a row
+// of the table, and an entry is what the backlog remembers of a row. Both are ordered by the
+// position column, which the database assigns on insert.
+//
+// The table has no database index on keys or states, so searching it for each batch would be slow.
+// The relay instead reads each row once, and after that only looks up given positions. To notice
+// changes that others make, it also rereads rows at a fixed rate (sweep.go).
 //
 // Invariant: after refresh, if the backlog has a row that still exists, it also has every row with
 // a lower position that was committed before that row became visible. It may have rows that no
-// longer exist, and old versions of rows. Claiming them fails, and corrects them.
+// longer exist, and old versions of rows. The relay corrects such an entry when it tries to claim
+// the row.
 //
 // Two rules keep the invariant. A row is added only by the following reads, and never by a lookup
 // of known rows:
@@ -29,15 +34,15 @@ type index struct {
 	backlog
 	relay *Relay
 	table dialect
-	seed  maphash.Seed
-	gaps  gaps
+	seed  maphash.Seed // for the hashes of keys and tasks
+	gaps  gaps         // skipped positions at which a row may still be committed
 	sweep sweep
 
-	partial   bool  // the table may have rows after the last entry
-	unchecked bool  // readTail has added rows since the last check
-	readTo    int64 // the last position that readTail has added
-	end       int64 // the table's highest position at the last check
-	checkedAt time.Time
+	partial   bool      // the table may have rows after the last entry
+	unchecked bool      // readTail has added rows since checkedAt
+	readTo    int64     // the last position that readTail has added
+	end       int64     // the table's highest position as of checkedAt
+	checkedAt time.Time // when refresh last ran readGaps and readBounds
 }
 
 // refresh reads new rows until they fill a batch or the table ends.
@@ -53,7 +58,8 @@ func (x *index) refresh(ctx context.Context) error {
 		}
 	}
 
-	// The gaps and bounds are checked after new rows, and otherwise once per poll interval.
+	// A new row may have to wait for an earlier row that readTail skipped, so the skipped positions
+	// are read before any new row is sent. Without new rows, once per poll interval is enough.
 	if x.rows.len == 0 || !x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval {
 		return nil
 	}
@@ -70,7 +76,10 @@ func (x *index) refresh(ctx context.Context) error {
 	return nil
 }
 
-// readTail adds a page of rows after the last entry that still exists.
+// readTail adds a page of rows after the last entry whose row still exists.
+//
+// The page starts at the last entry's own position, so the same statement shows whether that row
+// exists. If it is gone, readTail removes the entry and tries again from an earlier one.
 func (x *index) readTail(ctx context.Context) error {
 	for suspects := 1; ; suspects = min(2*suspects, outboxBatch) {
 		last := x.rows.last()
@@ -110,8 +119,8 @@ func (x *index) readTail(ctx context.Context) error {
 	}
 }
 
-// append adds a page of rows that follow the given position, and notes the skipped positions that
-// may still be committed.
+// append adds a page of rows that follow the position after, and notes the skipped positions that
+// may still be committed. partial means that the table may have more rows after the page.
 func (x *index) append(after int64, page []record, partial bool) {
 	for _, row := range page {
 		if row.position > after+1 && x.table.commitsLate() {
@@ -125,7 +134,8 @@ func (x *index) append(after int64, page []record, partial bool) {
 	x.partial = partial
 }
 
-// readBounds reads the table's lowest and highest positions.
+// readBounds reads the table's lowest and highest positions. If the backlog lacks the lowest, a row
+// has appeared behind the position from which readTail continues, and rewind recovers it.
 func (x *index) readBounds(ctx context.Context) error {
 	table := x.relay.Table.Quoted()
 	query := "SELECT p FROM (SELECT min(position) AS p FROM " + table +
@@ -143,10 +153,11 @@ func (x *index) readBounds(ctx context.Context) error {
 	return nil
 }
 
-// rewind handles a row that the backlog lacks. Unless readGaps will find it, rewind drops the
-// entries from its position on, so that readTail reads them again. Such a row can have a position
-// that SQLite has reused, or come from a restarted sequence or from an insert that sets the
-// position.
+// rewind handles a row that the backlog lacks although readTail has passed its position. That
+// happens if SQLite reuses a position, a sequence is restarted, or an insert sets the position.
+//
+// Unless readGaps will find the row, rewind drops the entries from its position on, so that
+// readTail reads them again.
 func (x *index) rewind(position int64) {
 	if x.gaps.contain(position) {
 		return
@@ -157,8 +168,9 @@ func (x *index) rewind(position int64) {
 	}
 }
 
-// verify looks up known rows without their tasks, and reloads those that differ. It reports whether
-// an error has been cleared.
+// verify brings entries up to date with their rows. It reads the rows without the task column, and
+// then reloads only those that have changed. It reports whether the error of a rejected row has
+// been cleared, as an operator does to have the row sent again.
 func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err error) {
 	found, err := x.lookUp(ctx, positionsOf(entries), false /* tasks */)
 	if err != nil {
@@ -167,7 +179,7 @@ func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err
 	return x.compare(ctx, entries, found)
 }
 
-// compare is like verify, given the rows that have been read in place of the entries.
+// compare is like verify, for a caller that has already read the entries' rows into found.
 func (x *index) compare(
 	ctx context.Context, entries []*entry, found []record,
 ) (cleared bool, err error) {
@@ -181,7 +193,8 @@ func (x *index) compare(
 	return cleared, x.reload(ctx, changed, 0 /* sleep */)
 }
 
-// reload replaces entries with their current rows, which sleep for at least the given time.
+// reload replaces entries with their current rows, and removes the entries whose rows are gone. The
+// reloaded rows are not sent before sleep has passed.
 func (x *index) reload(ctx context.Context, entries []*entry, sleep time.Duration) error {
 	found, err := x.lookUp(ctx, positionsOf(entries), true /* tasks */)
 	if err != nil {
@@ -215,12 +228,13 @@ func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record
 	}
 }
 
-// add puts a row that was read with its task into the backlog. The row sleeps until its retry is
-// due, and for at least the given time.
+// add puts a row that was read with its task into the backlog. The row is not sent before its retry
+// is due, nor before sleep has passed.
 func (x *index) add(row record, sleep time.Duration) {
 	queue, keys := row.route(x.seed)
 
-	// A relay of version 0.7.0 may have set a long backoff.
+	// A row that was refused for lack of capacity needs no backoff, because its lane limits the
+	// retries. A relay of version 0.7.0 may nevertheless have stored a long one, which is cut short.
 	if (row.state == noRoom || row.state == oversized) && !x.once {
 		row.dueIn = min(row.dueIn, outboxProbe)
 	}
@@ -235,7 +249,8 @@ func (x *index) add(row record, sleep time.Duration) {
 	x.put(added, queue, max(row.dueIn, sleep), time.Now())
 }
 
-// markEdited marks the claimed rows whose tasks have changed since they were read.
+// markEdited marks the claimed rows whose tasks have changed since they were read. Such a row may
+// have other keys than those by which it was ordered, so it is not sent in this batch.
 func (x *index) markEdited(entries []*entry, claimed map[string]*outboxRow) {
 	for _, e := range entries {
 		if row := claimed[e.id]; row != nil {

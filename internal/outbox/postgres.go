@@ -20,7 +20,8 @@ import (
 type postgres struct {
 	*Relay
 	retryCutoff string // SQL expression; rejected rows are retried if retry_at is at or before it
-	probing     bool   // see sendable
+	// probing lets a row that was refused for lack of capacity be claimed before its retry_at.
+	probing bool
 }
 
 func (o *postgres) check(ctx context.Context) error {
@@ -56,6 +57,8 @@ func (*postgres) commitsLate() bool { return true }
 // claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no
 // rows, no transaction is left open.
 func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxRow, error) {
+	// Step 1 sets sent_at where it is NULL. now() is constant within a transaction, so sent_at equals
+	// now() in the rows where this statement has set it.
 	mark := "UPDATE " + o.Table.Quoted() + " SET sent_at = coalesce(sent_at, now())" +
 		" WHERE id = ANY (ARRAY(SELECT id FROM " + o.unlocked(ids) + "))" +
 		" RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END"
@@ -68,6 +71,9 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 		ownMark[row[0]] = row[1]
 	}
 
+	// Step 2 locks the rows. Another relay may have handled a row since step 1, so sent_at is read
+	// again. If it is still the value that step 1 set, this claim counts as the first to send the
+	// row.
 	if err := o.begin(ctx); err != nil {
 		return nil, err
 	}
@@ -106,8 +112,9 @@ func (o *postgres) unlocked(ids []string) string {
 // hasID returns an SQL condition for the rows with the given UUIDs.
 func hasID(ids []string) string { return "id = " + anyOf(strings.Join(ids, ","), "uuid") }
 
-// anyOf hides the length of a list from the planner, which would otherwise scan a table of tens of
-// thousands of rows for each batch.
+// anyOf returns the right side of an SQL comparison with any item of a comma-separated list. The
+// subquery hides the list's length from the planner, which would otherwise scan a table of tens of
+// thousands of rows for each batch instead of using the index.
 func anyOf(list, sqlType string) string {
 	return "ANY (ARRAY(SELECT unnest('{" + list + "}'::" + sqlType + "[])))"
 }
@@ -189,7 +196,13 @@ func (o *postgres) update(ctx context.Context, updates []update) error {
 		ids = append(ids, u.ID)
 	}
 
-	// now() is the start of the transaction, which precedes the requests.
+	// The statement sets these columns:
+	//   - tries counts the rejections, and is the exponent of the backoff. A refusal for lack of
+	//     capacity (probe) only raises it to 1.
+	//   - retry_at is unchanged for a row that was not rejected, and NULL for a rejected row that is
+	//     not retried automatically.
+	//   - sent_at is cleared, moved to now() or kept. now() is the start of the transaction, so it is
+	//     earlier than this batch's requests, as sent_at must be.
 	statement := fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error),
 		tries = CASE WHEN r.probe THEN greatest(t.tries, 1) ELSE t.tries + (r.error IS NOT NULL)::int END,
 		retry_at = CASE WHEN r.error IS NULL THEN t.retry_at WHEN r.probe THEN now() + %s

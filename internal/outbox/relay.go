@@ -19,6 +19,10 @@ import (
 // the index of the table (index.go), chooses a batch (batch.go), claims its rows, sends them
 // (send.go), and records the results. A dialect has the SQL that differs between PostgreSQL
 // (postgres.go) and SQLite (sqlite.go).
+//
+// To claim a row is to reserve it for this relay and to commit its sent_at column, the earliest
+// time at which a request for the row can have been applied. A row that the servers reject stays in
+// the table with its error, and is retried at its retry_at or left for an operator.
 
 const (
 	// outboxBatch is the maximum number of rows in one batch.
@@ -39,14 +43,17 @@ const (
 	// retry, up to outboxLastRetry.
 	outboxFirstRetry = 10 * time.Second
 	outboxLastRetry  = time.Hour
-	// outboxLastResend replaces outboxLastRetry for a row that keeps its sent_at, because busy
-	// servers forget request IDs within an hour.
+	// outboxLastResend replaces outboxLastRetry for a row that an earlier request may have enqueued.
+	// Such a row must be sent again while the servers remember its request ID, and busy servers
+	// forget request IDs within an hour.
 	outboxLastResend = 5 * time.Minute
 
-	// outboxProbe is the time between requests to a queue that has no room.
+	// outboxProbe is the time between probes. A probe is the retry of one row, which finds out
+	// whether a queue that was full, draining or over its quota accepts tasks again.
 	outboxProbe = time.Second
-	// outboxGrace is how long a stopping relay continues its batch. The rows of an unfinished batch
-	// need an operator if no relay runs within outboxResendWindow.
+	// outboxGrace is how long a stopping relay continues its batch. An unfinished batch leaves rows
+	// whose outcome is unknown, and these need an operator if no relay sends them again within
+	// outboxResendWindow.
 	outboxGrace = 3 * time.Second
 )
 
@@ -68,12 +75,17 @@ type Relay struct {
 	DB           Database
 	Table        library.AnyTable
 	PollInterval time.Duration
-	Timeout      time.Duration // of a statement, and of the row locks of a stalled relay
-	TimeoutName  string        // the setting that errors name
-	TableSetting string        // where errors advise to name the table's schema
-	Tasks        rowlockv1.TaskServiceClient
-	Log          *slog.Logger
-	Monitor      *Monitor
+
+	// Timeout limits each statement. It is also how long a stalled relay keeps its row locks.
+	Timeout time.Duration
+	// TimeoutName is the name under which the user sets Timeout, for error messages.
+	TimeoutName string
+	// TableSetting is the name under which the user sets Table, for error messages.
+	TableSetting string
+
+	Tasks   rowlockv1.TaskServiceClient
+	Log     *slog.Logger
+	Monitor *Monitor
 
 	renewed atomic.Pointer[time.Time] // when the last successful statement was sent
 }
@@ -83,7 +95,8 @@ type dialect interface {
 	// check fails unless the table has the columns of its schema.
 	check(context.Context) error
 
-	// stopRetries limits the retries of rejected rows to those that are due now.
+	// stopRetries limits the retries of rejected rows to those that are due now, so that Once does
+	// not retry a row forever.
 	stopRetries(context.Context) error
 
 	// expressions returns the SQL with which the index reads rows.
@@ -116,8 +129,9 @@ type expressions struct {
 	retryAt, now string // in Unix seconds; a retry is due if retryAt is not after now
 }
 
-// sendable returns the condition for a row that may be claimed, given the condition for a retry
-// that is due. A relay that probes full queues ignores the backoff of their rows.
+// sendable returns the SQL condition for a row that may be claimed: it has no error, or it meets
+// due, the condition for a retry that is due. With probing, a row that was refused for lack of
+// capacity may be claimed before its retry_at, because the relay limits those retries itself.
 func sendable(due string, probing bool) string {
 	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)",
 		due, probing, refusedForRoom)
@@ -228,6 +242,9 @@ func (r *run) step(ctx context.Context) (done Drained, idle bool, err error) {
 			return done, !r.partial, nil
 		}
 		done, err = r.relayBatch(ctx, batch)
+
+		// nextBatch took the rows out of their lanes. Those that remain in the backlog must be queued
+		// again, even after an error.
 		r.reconsider(batch.rows()...)
 	}
 
@@ -264,6 +281,7 @@ func (r *run) relayBatch(ctx context.Context, batch *batch) (done Drained, err e
 		done = Drained{Enqueued: len(enqueued), Refused: r.warn(updates)}
 	}
 
+	// Once tries each row at most once, so it has no retries to slow down.
 	if !r.once {
 		batch.pace(claimed, time.Now())
 	}
@@ -289,12 +307,13 @@ func (r *run) learn(ctx context.Context, batch *batch, claimed map[string]*outbo
 		return err
 	}
 
-	// The missed rows sleep, so that the relay does not keep claiming rows that another has locked.
+	// The missed rows are not tried again at once, or the relay would spin on rows that another relay
+	// has locked.
 	return r.reload(ctx, missed, min(r.relay.PollInterval, outboxProbe))
 }
 
-// warn logs the rejected rows among the updates, and returns their number. Probes are logged once a
-// minute.
+// warn logs the rejected rows among the updates, and returns their number. A full queue refuses a
+// probe every second, so if all rejections are for lack of capacity, it logs at most once a minute.
 func (r *run) warn(updates []update) int {
 	rejected := slices.DeleteFunc(updates, func(u update) bool { return u.Error == "" })
 	if len(rejected) == 0 {

@@ -17,19 +17,29 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// holdsNothing ends the error of a row with a key that is retried although its rejection is
-// lasting. The table has no column for that distinction.
+// This file sends one row, and turns the response into an update of the table.
+//
+// Two questions decide the update. The first is whether a rejection is temporary, such as a full
+// queue, or lasting, such as an invalid task. Later rows with the same singleton key or unique key
+// wait for the row only after a temporary rejection. The second is whether the row is in doubt,
+// which means that some request may have enqueued it. Such a row keeps its sent_at column, the
+// earliest time at which that can have happened. The servers forget request IDs, so a row with an
+// old sent_at cannot be sent again without the risk of a duplicate.
+
+// holdsNothing is appended to the error of a row that has a key and is retried after a lasting
+// rejection. The table has no column for the kind of rejection, so relays recognize this text to
+// learn that later rows need not wait.
 const holdsNothing = "; later rows with its key do not wait for it"
 
-// refusedForRoom is the SQL condition for the servers' messages with the reasons queue_full,
-// draining and quota_exceeded. The table has no column for the reason. A row with another wording
-// is retried at its retry_at.
+// refusedForRoom is the SQL condition for a row that was refused for lack of capacity, with the
+// reason queue_full, draining or quota_exceeded. The table has no column for the reason, so the
+// condition matches the servers' messages. A row with another wording is retried at its retry_at.
 const refusedForRoom = `(error LIKE 'queue "%" is full: %' ` +
 	`OR error LIKE 'queue "%" has too little free capacity: %' ` +
 	`OR error LIKE 'queue "%" is being drained: %' ` +
 	`OR error LIKE 'quota "%" has % of at most %')`
 
-// neverFits is part of such a message if the payload alone exceeds the queue's max_bytes.
+// neverFits is part of the servers' message if the payload alone exceeds the queue's max_bytes.
 const neverFits = " bytes can never fit: "
 
 // outboxRow is a claimed row and the result of sending it.
@@ -38,7 +48,7 @@ type outboxRow struct {
 	claim    string    // in SQLite, the row's number of claims, including this one
 	sentAt   time.Time // no request for this row was applied before this time
 	inDoubt  bool      // a request for this row may have been applied, or may still be on its way
-	edited   bool      // its keys may have changed, so it must be read again before it is sent
+	edited   bool      // the task changed after the relay read its keys, so it must be read again
 
 	enqueued   bool
 	refusal    string // why the row was not enqueued
@@ -60,7 +70,8 @@ func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 }
 
 // markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an
-// earlier request for it. An operator who clears the error has resolved the doubt.
+// earlier request for it. It clears inDoubt so that sent_at is cleared too: once the operator has
+// removed the error, the row is sent like a new one.
 func (l *outboxRow) markUnknown() {
 	l.retry = false
 	l.inDoubt = false
@@ -70,9 +81,13 @@ func (l *outboxRow) markUnknown() {
 		l.sentAt.UTC().Format(time.RFC3339))
 }
 
-// waitFor records that the row is not sent because of an earlier row. If that row has no task, no
-// relay has sent this one since that row's sent_at, although a relay may have claimed both and then
-// died.
+// waitFor records that the row is not sent because it waits for holder, an earlier row with the
+// same key.
+//
+// The row may have a sent_at without ever having been sent, because a relay may have claimed both
+// rows and then died. No relay sends the row before holder is enqueued. So if no request for holder
+// was applied, and the row's sent_at is not older than holder's, none was applied for the row
+// either.
 func (l *outboxRow) waitFor(holder *outboxRow) {
 	l.notApplied = holder.notApplied && !l.sentAt.Before(holder.sentAt)
 }
@@ -81,11 +96,11 @@ func (l *outboxRow) waitFor(holder *outboxRow) {
 type update struct {
 	ID    string `json:"id"`
 	Error string `json:"error,omitempty"` // empty if the row was not rejected
-	Again bool   `json:"again"`
-	Probe bool   `json:"probe"` // the retry needs no backoff, and the row's own backoff does not grow
-	Clear bool   `json:"clear"` // clear sent_at
-	Renew bool   `json:"renew"` // otherwise, move sent_at to the time of the claim
-	Claim string `json:"claim,omitempty"`
+	Again bool   `json:"again"`           // retry the row automatically
+	Probe bool   `json:"probe"`           // no capacity: retry after outboxProbe, without backoff
+	Clear bool   `json:"clear"`           // clear sent_at
+	Renew bool   `json:"renew"`           // unless Clear is set, move sent_at to the time of the claim
+	Claim string `json:"claim,omitempty"` // outboxRow.claim; only for SQLite
 }
 
 // update returns the row's update, without the NUL characters that databases cannot store.
@@ -116,6 +131,8 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 		RequestId: "outbox/" + l.id,
 	}
 	if l.inDoubt {
+		// With this time, the servers respond with request_forgotten if they may have forgotten an
+		// earlier request, instead of enqueuing the task a second time.
 		req.FirstSentAt = timestamppb.New(l.sentAt)
 	}
 	resp, err := tasks.Enqueue(ctx, req)
@@ -143,7 +160,9 @@ func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
 	failure, answered := errors.AsType[*client.Error](err)
 	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
 	if answered && (failure.Reason == "no_memory" || failure.Reason == "quota_exceeded") {
-		l.notApplied = true // The servers exempt the retry of an applied request from these limits.
+		// The servers exempt the retry of an applied request from these limits, so the rejection proves
+		// that no earlier request was applied.
+		l.notApplied = true
 	}
 
 	switch {
@@ -170,7 +189,9 @@ func (l *outboxRow) refuse(newTask *rowlockv1.NewTask, failure *client.Error) {
 	switch failure.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists,
 		codes.OutOfRange, codes.FailedPrecondition:
-		l.notApplied = true // an earlier request would have failed too, or been replayed
+		// These rejections are lasting, except that a queue drains only for a while. An earlier request
+		// would have failed in the same way, or else the servers would have replayed its success.
+		l.notApplied = true
 		l.holdsKeys = failure.Reason == "draining"
 	default:
 		l.holdsKeys = true
