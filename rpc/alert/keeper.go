@@ -20,6 +20,12 @@ import (
 // the conditions that hold, update compares them with the causes in the alert's record (record.go),
 // and deliver tells the receiver of the differences (webhook.go). process commits the record before
 // and after the delivery.
+//
+// A Look is one evaluation of all alerts. A cause is one reason for which an alert fires, such as
+// too many dead letters in one queue. The receiver is the service at the alert's webhook URL, and
+// some receivers keep an incident open for each cause until they are told that it is resolved.
+// Causes beyond an alert's limit are the members of an aggregate, a single cause whose condition is
+// named "omitted" (overflow.go).
 
 // Member is the part of the node that the keeper uses.
 type Member interface {
@@ -48,12 +54,12 @@ type Keeper struct {
 	dashboard string
 
 	lookMu  longlock.Mutex // serializes Look, and guards the fields below
-	samples samples
+	samples samples        // recent measurements of the queues, from which failure rates are computed
 
 	schedules Schedules         // may be nil
 	problems  []ScheduleProblem // as of the current Look
 	checked   task.Time         // the state time before problems was read
-	// acknowledged has the names of the problems that are acknowledged.
+	// acknowledged has the names of the schedules whose problems an operator has acknowledged.
 	acknowledged map[string]bool
 
 	queueWarnings QueueWarnings             // may be nil
@@ -62,14 +68,17 @@ type Keeper struct {
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when
-	// leadership is lost.
+	// seen has, by alert name and cause ID, the last time at which the cause's condition held.
+	// ResolveDelay counts from that time. seen is reset when leadership is lost.
 	seen map[string]map[string]time.Time
-	// overflows has the overflow of each alert. It is reset when leadership is lost.
+	// overflows has, by alert name, the members of the alert's aggregates, which do not fit into its
+	// record. It is reset when leadership is lost.
 	overflows map[string]*overflow
 
-	openMu sync.Mutex  // guards open
-	open   []incidents // dropped when leadership is lost
+	openMu sync.Mutex // guards open
+	// open has copies of the alerts that may have open incidents, so that the next Look can resolve
+	// the incidents even if the alert has been deleted. It is dropped when leadership is lost.
+	open []incidents
 }
 
 // New returns a Keeper.
@@ -97,7 +106,8 @@ func (k *Keeper) Look(ctx context.Context) {
 	k.lookMu.Lock()
 	defer k.lookMu.Unlock()
 
-	// Take the open incidents first, so that the documents are at least as new.
+	// An incident counts as abandoned if no document has its cause. The incidents are taken first,
+	// because documents that were read earlier could lack the cause of a newer incident.
 	open := k.takeOpen()
 	var documents []task.Document
 	k.node.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
@@ -106,6 +116,7 @@ func (k *Keeper) Look(ctx context.Context) {
 		return
 	}
 
+	// Followers take samples too, so that a new leader can compute failure rates at once.
 	queues := k.meterQueues()
 	now := k.now()
 	k.samples.record(now, queues)
@@ -120,7 +131,8 @@ func (k *Keeper) Look(ctx context.Context) {
 	records := k.loadRecords(documents, now)
 	k.lookAtWarnings(ctx, records, queues)
 
-	// This precedes process, because an alert that was created again may reopen the same incidents.
+	// Resolve the incidents of deleted or changed alerts before process runs. An alert that was
+	// created again may open the same incidents, and a later resolution would close them.
 	k.resolveAbandoned(ctx, open, records, now)
 
 	var group sync.WaitGroup
@@ -178,7 +190,8 @@ func (k *Keeper) loadRecords(documents []task.Document, now time.Time) (records 
 	return records
 }
 
-// process updates an alert's causes, and sends a notification if one is due.
+// process updates an alert's causes, and sends a notification if one is due. seen is the alert's
+// part of k.seen.
 func (k *Keeper) process(
 	ctx context.Context,
 	record *Record,
@@ -186,25 +199,34 @@ func (k *Keeper) process(
 	queues []task.QueueMeter,
 	now time.Time,
 ) error {
-	// An earlier version does not set Checked, and a rewind of the time leaves it in the future.
+	// Schedule problems that ended after record.Checked are still reported. An earlier version does
+	// not set Checked, which would report old problems, and a rewind of the cluster's time leaves it
+	// in the future, which would hide new ones. In both cases it restarts from the current Look.
 	badChecked := record.Checked == 0 || record.Checked > max(k.checked, now.UnixMicro())
 	reset := len(record.Schedules) > 0 && badChecked
 	if reset {
 		record.Checked = k.checked
 	}
 
+	// Find the causes that hold. admit folds those beyond the alert's limit into aggregates, and
+	// announce marks the aggregates whose new members the receiver should be told of.
 	found := append(k.causes(record, queues, now), k.scheduleCauses(record, now)...)
 	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
 	record.Checked = max(record.Checked, k.checked)
 	found, recounted := k.overflows[record.Name].admit(record, found, now.UnixMicro())
 	record.announce(found, now)
 
+	// Compare them with the stored causes. A change gets a new notification ID. Otherwise, a
+	// notification that is still undelivered is retried with the same ID.
 	changed := k.update(record, seen, found, now)
 	repeat := record.repeat(found, now)
 	isNew := func(c Cause) bool { return c.New }
 	if changed || (record.Due == "" && (repeat || slices.ContainsFunc(record.Causes, isNew))) {
 		record.Due = record.notificationID(now)
 	}
+
+	// Without a notification, the record is written only if Checked must be stored, so that an ended
+	// problem is not reported twice, or if an aggregate's count or members have changed.
 	if record.Due == "" && !ended && !reset && !recounted {
 		return nil
 	}
@@ -215,6 +237,8 @@ func (k *Keeper) process(
 		return err
 	}
 
+	// Deliver the notification and commit the outcome. After a failure, Due stays set, so the next
+	// Look tries again.
 	if err := k.deliver(ctx, record, found, now); err == nil {
 		record.Due = ""
 		record.Shared = false
@@ -244,13 +268,15 @@ func (k *Keeper) deliver(ctx context.Context, record *Record, found []Cause, now
 			return err
 		}
 
+		// Record what the receiver has accepted, so that later Looks report only what is newer.
 		for _, cause := range notification.Causes {
 			sent := find(record.Causes, cause.ID)
 			switch observed := find(found, cause.ID); {
 			case observed == nil:
 			case cause.Condition != omitted:
 				sent.Latest = observed.Latest
-			case sent.New: // otherwise, the message may not have named the new members
+			case sent.New:
+				// Only the message for an aggregate that is marked as new is certain to name its new members.
 				sent.Latest = now.UnixMicro()
 				sent.Members = observed.Members
 				sent.Reason = observed.Reason
@@ -282,19 +308,22 @@ func (k *Keeper) update(
 			record.Causes = append(record.Causes, observed)
 			changed = true
 		case cause.Over:
-			observed.Queue = cause.Queue // the queue is one of Alertmanager's labels
+			// The cause has returned before its resolution was delivered. It keeps its queue, which is
+			// one of the labels by which Alertmanager identifies the incident.
+			observed.Queue = cause.Queue
 			observed.New = true
 			*cause = observed
 			changed = true
-		case observed.until == 0:
+		case observed.until == 0: // the condition still holds
 			seen[observed.ID] = now
-		case observed.until > seen[observed.ID].UnixMicro():
+		case observed.until > seen[observed.ID].UnixMicro(): // it has ended, but later than was known
 			seen[observed.ID] = time.UnixMicro(observed.until)
 		}
 	}
 
 	// Resolve the causes that have not held for ResolveDelay. A schedule's cause is resolved at once
-	// if another has replaced it or it is acknowledged.
+	// if the schedule has a different cause, or if an operator has acknowledged the problem. The
+	// delay restarts while a cause is undelivered, or while its condition cannot be measured.
 	for i := range record.Causes {
 		cause := &record.Causes[i]
 		replaced := cause.Schedule != "" && slices.ContainsFunc(found, func(other Cause) bool {
@@ -378,8 +407,8 @@ func (k *Keeper) put(ctx context.Context, record *Record) error {
 	return nil
 }
 
-// Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes
-// a cause, which Look resolves.
+// Test sends a test notification. A PagerDuty incident does not end by itself, so for PagerDuty the
+// test is also stored as a cause. No condition matches that cause, so a later Look resolves it.
 func (k *Keeper) Test(ctx context.Context, record *Record) error {
 	record.dashboard = k.dashboard
 	notification := record.message(test, k.node.Status().ClusterID, k.now())

@@ -13,12 +13,23 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the stored form of an alert: its settings, and what its receiver has been told.
+//
+// The receiver is the service at the alert's webhook URL. A cause is one reason for which the alert
+// fires, such as too many dead letters in one queue. It stays in the record from when it is found
+// until the receiver has accepted its resolution. Alertmanager and PagerDuty keep an incident open
+// for each cause in the meantime.
+//
+// An alert lists only maxCauses causes of queues and schedules. Further ones become the members of
+// an aggregate, which is a single cause that stands for all of them (overflow.go). An aggregate is
+// either a group, whose members have the same queue and error, or the summary of all the rest.
+
 // Record is an alert. It is stored as a JSON document in task.SpaceAlert.
 type Record struct {
 	Name string `json:"-"`
 	Conditions
 	Format    string    `json:"format"`
-	URL       string    `json:"url"` // confidential; see Webhook
+	URL       string    `json:"url"` // may contain a secret, so display Webhook instead
 	ChangedAt time.Time `json:"changed_at"`
 	// OmitOutput keeps the errors and output of runs out of notifications.
 	OmitOutput bool `json:"omit_output,omitempty"`
@@ -28,19 +39,21 @@ type Record struct {
 	// Due is the ID of the notification that is not yet known to be delivered, or empty.
 	Due string `json:"due,omitempty"`
 
-	Tries   int       `json:"tries,omitempty"` // unused since 0.5.0
-	SentAt  time.Time `json:"sent_at,omitzero"`
-	Problem string    `json:"problem,omitempty"` // why the last attempt failed
+	Tries   int       `json:"tries,omitempty"`   // unused since 0.5.0
+	SentAt  time.Time `json:"sent_at,omitzero"`  // when a notification was last delivered
+	Problem string    `json:"problem,omitempty"` // why the last delivery failed, or empty
 
-	// Checked is the state time up to which the ended problems of schedules have become causes.
+	// Checked is the state time (the clock of the replicated state) at which the schedules were last
+	// examined for this alert. A schedule's problem is reported even if it ended between two
+	// evaluations. Problems that ended by this time have been handled, and are not reported again.
 	Checked task.Time `json:"checked,omitempty"`
 
-	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes
-	// shared one identity.
+	// Shared is set while the receiver may have an open incident from version 0.4.0, which opened one
+	// incident for the whole alert instead of one for each cause.
 	Shared bool `json:"shared,omitempty"`
 
-	revision  uint64
-	dashboard string // see Keeper.LinkTo; set only for a notification
+	revision  uint64 // the document's revision when it was last read or written
+	dashboard string // the address that links point to; set only for a notification
 }
 
 // Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert
@@ -75,54 +88,73 @@ const (
 	Schedule    = "schedule"
 	Backup      = "backup"
 	Archive     = "archive"
-	omitted     = "omitted" // a group or the summary of the causes beyond maxCauses; see overflow
+	omitted     = "omitted" // an aggregate of the causes beyond maxCauses
 )
 
 // Cause is a condition of a queue or member for which an alert fires.
 type Cause struct {
-	ID        string    `json:"id"` // see identity
+	ID        string    `json:"id"` // the same in every evaluation; see identity
 	Queue     string    `json:"queue"`
 	Member    string    `json:"member,omitempty"`
 	Condition string    `json:"condition"`
 	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
 
-	// These describe an unhealthy schedule. Error and Output are set only in notifications. Backup
-	// and Archive have a Verdict and Reason. Failing, Hung and BreakerOpen have all but Schedule and
-	// Verdict.
+	// Schedule is the name of the unhealthy schedule, if the condition is Schedule.
 	Schedule string `json:"schedule,omitempty"`
-	Verdict  string `json:"verdict,omitempty"`
-	Reason   string `json:"reason,omitempty"`
-	TaskID   string `json:"task_id,omitempty"`
-	Error    string `json:"error,omitempty"`
-	Output   string `json:"output,omitempty"`
+	// Verdict is the health of the schedule, the backups or the log archive, such as "failing".
+	Verdict string `json:"verdict,omitempty"`
+	// Reason describes the problem of a schedule, the backups or the log archive, or a queue's
+	// warning (Failing, Hung or BreakerOpen). For an aggregate, it names the newest members.
+	Reason string `json:"reason,omitempty"`
+	// TaskID is a task that shows the problem of a schedule or the warning of a queue, if any.
+	TaskID string `json:"task_id,omitempty"`
+	// Error is the last error of the task TaskID. It is set only in notifications.
+	Error string `json:"error,omitempty"`
+	// Output is the end of the output of the task TaskID. It is set only in notifications.
+	Output string `json:"output,omitempty"`
 
-	// Acknowledgement is set only in notifications, for a cause that is resolved although its problem
-	// continues.
+	// Acknowledgement is set if the cause is resolved because an operator has acknowledged a problem
+	// that continues. It is set only in notifications.
 	Acknowledgement *Acknowledgement `json:"acknowledgement,omitempty"`
 
-	// New is set until the receiver knows of the cause. Over is set from its resolution until the
-	// receiver knows of that.
-	New  bool `json:"new,omitempty"`
+	// New means that the receiver has yet to be told that the cause fires. It is set again when the
+	// receiver needs a reminder or must learn of an aggregate's new members.
+	New bool `json:"new,omitempty"`
+	// Over means that the cause is resolved. The cause is removed from the record once the receiver
+	// has accepted the resolution.
 	Over bool `json:"over,omitempty"`
 
-	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as
-	// of then. Notifications omit both.
+	// SentAt is when the receiver was last told of the cause. Notifications omit it.
 	SentAt time.Time `json:"sent_at,omitzero"`
+
+	// Latest lets an evaluation detect that something has happened since the receiver was told.
+	// Notifications omit it. Its meaning depends on the condition:
+	//   - For a schedule, it is when the newest problem that the receiver knows of began.
+	//   - For an aggregate, it is when a notification last named the members.
+	//
+	// In a cause that an evaluation has just found, it is when the newest problem began or the newest
+	// member joined, so a value above the stored one means that there is news.
 	Latest task.Time `json:"latest,omitempty"`
 
-	// Members is the digest of a group's or summary's members. Notifications omit it too. Its Latest
-	// is when its members were last named.
+	// Members is a digest of the IDs of an aggregate's members. A new leader uses it to learn whether
+	// the receiver already knows the current members. Notifications omit it.
 	Members string `json:"members,omitempty"`
 
-	fingerprint string    // see ScheduleProblem.Fingerprint
-	through     task.Time // see ScheduleProblem.Through
-	until       task.Time // see ScheduleProblem.Until
-	recovered   bool      // the condition no longer holds
+	// fingerprint is the same for errors of schedules that differ only in details. Causes with the
+	// same queue and fingerprint can form a group.
+	fingerprint string
+	// through is the time of the schedule's newest problem that an operator has acknowledged, or 0.
+	through task.Time
+	// until is when the schedule's problem ended, or 0 if the problem continues.
+	until task.Time
+	// recovered means that the condition no longer holds, although the cause may not be resolved yet.
+	// It is set only for a notification.
+	recovered bool
 }
 
-// identity returns the ID of a cause, such as schedule/payroll. A schedule's changing verdict is
-// one cause, but its stop is another.
+// identity returns the ID of a cause, such as schedule/payroll. A schedule keeps its cause ID when
+// its verdict changes, except that a stopped schedule has its own ID.
 func (c *Cause) identity() string {
 	id := path.Join(c.Condition, cmp.Or(c.Schedule, c.Queue, c.Member))
 	if c.Verdict == "stopped" {
@@ -146,12 +178,14 @@ func filter(causes []Cause, match func(Cause) bool) []Cause {
 	return slices.DeleteFunc(append([]Cause{}, causes...), func(c Cause) bool { return !match(c) })
 }
 
-// Firing returns the causes for which the alert is firing.
+// Firing returns the causes for which the alert is firing. It omits resolved causes, and the one
+// that stands for a test notification.
 func (r *Record) Firing() []Cause {
 	return filter(r.Causes, func(c Cause) bool { return !c.Over && c.ID != test })
 }
 
-// observed returns a copy of r for a notification, with the latest observation of each cause.
+// observed returns a copy of r for a notification. Its causes have the current values from found,
+// the result of this evaluation, and lack the fields that notifications omit.
 func (r *Record) observed(found []Cause) *Record {
 	current := *r
 	current.Causes = slices.Clone(r.Causes)
@@ -273,8 +307,12 @@ func (c *Conditions) covers(queue string) bool {
 // Revision returns the document revision at which the record was read.
 func (r *Record) Revision() uint64 { return r.revision }
 
-// GoOn copies state from the alert that r replaces, so that its causes are still delivered and
-// resolved. If r has no URL, it gets the old one. To another receiver, all causes are new.
+// GoOn carries the state of old over to r, which replaces it when a user changes the alert. If r
+// has no URL, it keeps that of old.
+//
+// If the receiver is the same, r takes over the causes and any undelivered notification, so that
+// the receiver still learns of each resolution. A different receiver knows nothing yet, so r takes
+// over only the firing causes, and marks them as new.
 func (r *Record) GoOn(old *Record) {
 	r.URL = cmp.Or(r.URL, old.URL)
 	if slices.Equal(r.Schedules, old.Schedules) && slices.Equal(r.Queues, old.Queues) {
