@@ -15,6 +15,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// The feature level is a number in the replicated state that determines which commands the cluster
+// may use. During an upgrade, members run different versions, and an older version could not apply
+// a newer command. The level therefore rises only when every member supports the new level.
+
 // levelEvery is how often the leader checks whether the feature level can be raised.
 const levelEvery = 500 * time.Millisecond
 
@@ -31,16 +35,16 @@ func (c *Config) allowedLevel() uint32 {
 // cluster's level.
 type leveler struct {
 	self        raft.ServerID
-	supported   uint32 // highest level that this member supports and allows
-	level       func() uint32
-	servers     func() []raft.Server
+	supported   uint32               // highest level that this member supports and allows
+	level       func() uint32        // returns the cluster's level in the applied state
+	servers     func() []raft.Server // returns all members, including standbys
 	peerMonitor *peerMonitor
 	submit      func(commands []task.Command, urgent bool, done func([]task.Result, error))
 	rose        func(from, to uint32) // called after raise has succeeded
 	logger      *slog.Logger
 
-	// deciding is held while a level is proposed and while a member is added, so that the two never
-	// interleave.
+	// deciding is held while a level is proposed and while a member is added. Otherwise, a member
+	// with an older version could join between the check of all members and the proposal.
 	deciding longlock.Mutex
 	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
@@ -97,8 +101,8 @@ func (l *leveler) raise() {
 	})
 }
 
-// raiseWith is like raise, for a leader that does not serve yet. propose must return when the
-// command has been applied.
+// raiseWith is like raise, for a new leader that does not accept requests yet and so cannot use
+// submit. propose must return only when the command has been applied.
 func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
 	l.decide(l.level, func(to uint32) {
 		err = propose(&task.RaiseFeatureLevel{Level: to})
@@ -106,7 +110,10 @@ func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
 			l.logRaised(to)
 		}
 	})
-	if errors.Is(err, errRewinding) { // only a serving leader completes the rewind
+
+	// While the cluster's time is being rewound, proposals are rejected. The leader must start
+	// serving to complete the rewind, so this is not a failure, and run raises the level later.
+	if errors.Is(err, errRewinding) {
 		return nil
 	}
 	return err
@@ -161,9 +168,9 @@ func (l *leveler) exclude(fn func() error) error {
 	return fn()
 }
 
-// admit calls take to add a server to the cluster. It returns ErrTooOld instead if the server does
-// not support the cluster's level.
-func (l *leveler) admit(id string, supported uint32, take func() error) error {
+// admit calls add to add the server id to the cluster. supported is the highest level that the
+// server supports. If that is below the cluster's level, admit returns ErrTooOld instead.
+func (l *leveler) admit(id string, supported uint32, add func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()
 
@@ -171,5 +178,5 @@ func (l *leveler) admit(id string, supported uint32, take func() error) error {
 		return fmt.Errorf("%w: the cluster is at feature level %d, but %s supports up to %d: upgrade it",
 			ErrTooOld, level, id, supported)
 	}
-	return take()
+	return add()
 }

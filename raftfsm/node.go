@@ -27,59 +27,59 @@ type Node struct {
 	config   Config
 	identity store.Identity
 	metrics  *metrics
-	fatal    *fatal
+	fatal    *fatal // records the first error that stops the node
 
-	store     *store.Store
+	store     *store.Store // the state file
 	log       *raftLog
 	network   *stream.Layer
 	raft      *raft.Raft
 	transport *transport
 
-	replica      *replica
-	proposer     *proposer
-	checkpoints  *checkpointer
-	compactor    *compactor
-	payloads     *hydrator
-	leadership   *leadership
-	failover     *failover
-	leaderWatch  *leaderWatch
-	peerMonitor  *peerMonitor
-	clockMonitor *clockMonitor
-	voterPolls   voterPolls
-	foreignDials foreignDials
-	appliedLog   *appliedLog
-	space        *disk.Room
-	memory       *memoryGuard
-	quotas       *quotaGuard
+	replica      *replica      // the state machine and its position in the log
+	proposer     *proposer     // turns commands into log entries
+	checkpoints  *checkpointer // writes the changes of the state to the state file
+	compactor    *compactor    // deletes log entries that are no longer needed
+	payloads     *hydrator     // reads evicted payloads of leased tasks from the state file
+	leadership   *leadership   // runs the components that exist only on the leader
+	failover     *failover     // starts an early election if the leader seems to be down
+	leaderWatch  *leaderWatch  // announces changes of the leader
+	peerMonitor  *peerMonitor  // polls the status of other members
+	clockMonitor *clockMonitor // compares this member's clock with the other voters'
+	voterPolls   voterPolls    // the results of clockMonitor's requests to the voters
+	foreignDials foreignDials  // records connections from members of other clusters
+	appliedLog   *appliedLog   // reads the log entries that have been applied
+	space        *disk.Room    // tracks the free disk space
+	memory       *memoryGuard  // rejects new tasks when the state reaches its memory budget
+	quotas       *quotaGuard   // rejects new tasks that exceed a quota
 	output       *output.Store // nil if this member stores no task output
 	streams      *output.Store // the text that steps stream; nil if this member stores none
-	leaderHealth *leaderHealth
-	pacer        *disk.Pacer // throttles backups
+	leaderHealth *leaderHealth // transfers leadership if this member is unfit to lead
+	pacer        *disk.Pacer   // throttles backups
 
 	roundTrip roundTrip // used only by confirmQuorum
 
-	progressIndex atomic.Uint64 // cached result of progress
+	progressIndex atomic.Uint64 // cache for progress: the applied index, including internal entries
 
 	ready    chan struct{}
 	stopping atomic.Bool
-	removed  atomic.Bool // see watchRemoval
+	removed  atomic.Bool // this member has been removed from the cluster
 
 	founder bool // whether this process has agreed to bootstrap a cluster
 
-	transferring chan struct{} // semaphore for leadership transfers; see handOver
+	transferring chan struct{} // semaphore that allows one leadership transfer at a time
 
 	// membershipMu is held during each membership change, including the checks that precede it.
 	membershipMu longlock.Mutex
 
-	identityMu  sync.Mutex // guards writes to heldStandby and to the identity file
-	heldStandby atomic.Bool
+	identityMu  sync.Mutex  // guards writes to heldStandby and to the identity file
+	heldStandby atomic.Bool // this member must not be promoted; a copy of Identity.Standby
 
 	// releasing holds the node IDs of the members that are leaving permanently, as of this member's
 	// last call of Release as leader.
 	releasing atomic.Pointer[[]string]
 
-	restoreMu restoreLock
-	imagesMu  imagesLock
+	restoreMu restoreLock // held while this leader performs a restore
+	imagesMu  imagesLock  // held while state files that were staged for a restore are removed
 }
 
 // Ready returns a channel that is closed when this member first catches up with a leader or becomes
@@ -151,9 +151,13 @@ func (n *Node) AwaitApplied(ctx context.Context, index uint64) error {
 }
 
 // AwaitPassed is like AwaitApplied, but index may also refer to an internal Raft entry, such as a
-// no-op or barrier. Only the leader counts those entries as applied, so on a follower of an idle
-// cluster AwaitApplied would wait for such an index forever.
+// no-op or barrier. It returns once that entry is committed and all entries before it are applied.
+//
+// Internal entries never reach the state machine, and only the leader counts them as applied. On a
+// follower of an idle cluster, AwaitApplied would therefore wait for such an index forever.
 func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
+	// Nothing wakes a waiter when an internal entry is committed, so the wait is cut short at
+	// intervals to check for that.
 	for {
 		wait, cancel := context.WithTimeout(ctx, readyPoll)
 		err := n.replica.applied.wait(wait, index)
@@ -188,7 +192,8 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if err := n.awaitReadIndex(ctx); err != nil {
 		return 0, err
 	}
-	return n.replica.at().Index, nil // may be an internal Raft entry; see AwaitPassed
+	// The index may be that of an internal Raft entry, so a follower must wait for it with AwaitPassed.
+	return n.replica.at().Index, nil
 }
 
 // readBarrierDelay is how long a read waits for the commit index to be applied before it issues a
@@ -222,7 +227,8 @@ func (n *Node) awaitReadIndex(ctx context.Context) error {
 		return ctx.Err()
 	}
 
-	// The index may be that of an internal Raft entry; see readBarrierDelay.
+	// The index is probably that of an internal Raft entry, which the state machine never applies. A
+	// barrier completes once everything before it is applied, whatever the kind of entry.
 	err = n.leadership.barrier(ctx)
 	if err != nil && lostLeadership(err) {
 		return n.leaderError()
@@ -256,12 +262,16 @@ type spaceCheck struct {
 	leaderHealth *leaderHealth
 }
 
-// Admit returns an error if there is no room for size more bytes.
+// Admit returns an error if the disk cannot take size more bytes of new tasks. It also returns one
+// if too few voters have disk space, which leaderHealth.admissionError checks.
 func (r spaceCheck) Admit(size int) error {
 	if r.checkpoints.backlogged() {
 		return r.leaderHealth.admissionError(ErrNoSpace)
 	}
 
+	// The state file will still grow by the changes that no checkpoint has written, so that space
+	// does not count as free. ErrRoomOwed means that only writes in progress have reserved the space.
+	// That ends soon, so the client is told to retry, as for an overload.
 	err := r.space.Admit(size, r.checkpoints.pendingGrowth())
 	if errors.Is(err, disk.ErrRoomOwed) {
 		r.metrics.overloads.Inc()

@@ -58,11 +58,15 @@ func Open(cfg Config) (*Node, error) {
 func (n *Node) open() error {
 	cfg := n.config
 	var started atomic.Pointer[raft.Raft]
-	alone := func() bool { // true until raft has started, because the configuration is unknown
+	// alone reports whether this member is the only voter. It is true until raft has started, because
+	// the configuration is unknown.
+	alone := func() bool {
 		r := started.Load()
 		return r == nil || isOnlyVoter(r, identity.ServerID(n.identity))
 	}
 
+	// Lock the data directory, and refuse it if its state has diverged from the cluster's, a restore
+	// into it was interrupted, or it belongs to another member.
 	options := n.storeOptions(alone)
 	var err error
 	if n.store, err = store.Open(options); err != nil {
@@ -88,6 +92,8 @@ func (n *Node) open() error {
 		return err
 	}
 
+	// Load the state. If there is none, findCluster waits until this member has found a cluster to
+	// join or has agreed to bootstrap one.
 	position, err := n.loadReplica(options, alone)
 	if err != nil {
 		return err
@@ -100,7 +106,9 @@ func (n *Node) open() error {
 		return err
 	}
 
-	// Raft is running, and closeFiles does not stop it.
+	// From here on Raft is running. closeFiles does not stop it, so each failure must. armGuard
+	// enables the detection of a second cluster, which a member that bootstraps alone may have
+	// created by mistake.
 	if err := n.armGuard(founding); err != nil {
 		return errors.Join(err, n.raft.Shutdown().Error())
 	}
@@ -135,7 +143,8 @@ func (n *Node) storeOptions(alone func() bool) store.Options {
 	}
 }
 
-// loadReplica loads the state into n.replica, opens the log, and returns the state's position in it.
+// loadReplica loads the state into n.replica and opens the Raft log. It returns the position of the
+// last log entry that the state includes.
 func (n *Node) loadReplica(options store.Options, alone func() bool) (store.Position, error) {
 	cfg := n.config
 	start := time.Now()
@@ -196,9 +205,16 @@ func (n *Node) openLog(options store.Options, position store.Position, alone fun
 
 // assemble creates the node's components and starts raft, which may apply entries before assemble
 // returns.
+//
+// Components keep pointers to those that were created before them, so the order is fixed: the
+// clocks, the storage, the proposer, the leader's components, and then the state machine and the
+// transport, which raft needs in order to start.
 func (n *Node) assemble(started *atomic.Pointer[raft.Raft], alone func() bool) error {
 	cfg := n.config
 	self := identity.ServerID(n.identity)
+
+	// The time that the leader writes into entries follows the time on which the members' clocks
+	// agree, rather than this member's clock alone.
 	agreement := clock.NewAgreement(string(self), cfg.Now, n.replica.stateTime.Load, alone)
 	n.clockMonitor = &clockMonitor{node: n, agreement: agreement}
 	stateClock := clock.New(agreement.Now)
@@ -283,27 +299,38 @@ func (n *Node) assembleStorage() *snapshots {
 	}
 }
 
-// assembleProposer creates the proposer, the guards of memory and disk space that admit its
-// commands, and the stores of task output.
+// assembleProposer creates the proposer, and the guards of memory and disk space that admit its
+// commands. It also connects the other components that need to know the free disk space.
+//
+// It must run after assembleStorage, which creates the checkpointer, the compactor and
+// n.leaderHealth, and after n.clockMonitor is set.
 func (n *Node) assembleProposer(stateClock *clock.Clock) (err error) {
 	cfg := n.config
 	if n.proposer, err = newProposer(cfg.Proposals, stateClock, n.metrics); err != nil {
 		return err
 	}
 
+	// The output stores, the checkpointer, the compactor and the health check share one measurement
+	// of the free disk space, so n.space must be set first.
 	n.space = disk.NewRoom(cfg.DataDir, cfg.MinFree, cfg.Now)
-	ownMemory := clusterMemory{budget: cfg.memoryBudget(), limitedBy: n.identity.NodeID}
-	n.memory = newMemoryGuard(n.replica, ownMemory)
-	n.quotas = n.memory.quotas
-	n.proposer.memory = n.memory
-	n.proposer.refreshClock = n.clockMonitor.refresh
 	n.openOutput()
-
 	n.checkpoints.free = n.space.Free
 	n.compactor.archive = archivePin{replica: n.replica, log: n.log, space: n.space, config: cfg}
 	n.leaderHealth.space = n.space
 
-	n.proposer.space = spaceCheck{n.space, n.checkpoints, n.metrics, n.leaderHealth}
+	// The other members' memory budgets are not known yet, so the guard starts with this member's.
+	ownMemory := clusterMemory{budget: cfg.memoryBudget(), limitedBy: n.identity.NodeID}
+	n.memory = newMemoryGuard(n.replica, ownMemory)
+	n.quotas = n.memory.quotas
+
+	n.proposer.memory = n.memory
+	n.proposer.space = spaceCheck{
+		space:        n.space,
+		checkpoints:  n.checkpoints,
+		metrics:      n.metrics,
+		leaderHealth: n.leaderHealth,
+	}
+	n.proposer.refreshClock = n.clockMonitor.refresh
 	n.proposer.timeline = n.Timeline()
 	n.proposer.whyClosed = n.leaderError
 	n.proposer.level = n.replica.level
@@ -314,8 +341,12 @@ func (n *Node) assembleProposer(stateClock *clock.Clock) (err error) {
 func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 	cfg := n.config
 
-	// Members may have different timeouts. A successor may allow only for a lease of the default
-	// length, and the previous leader may have used that length.
+	// A leader renews worker sessions while its lease lasts, which can be after a successor has been
+	// elected. The successor therefore extends all sessions by overlap, which must be at least as
+	// long as its predecessor's lease.
+	//
+	// Members can be configured with different timeouts, and do not know each other's. The default is
+	// their common bound: no lease is longer (min), and no overlap is shorter (max).
 	lease := &leaderLease{alone: alone, length: min(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
 	overlap := max(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)
 
@@ -333,6 +364,8 @@ func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 		Pauses:   n.metrics.pauses,
 	})
 
+	// Timers and schedules can change tasks faster than checkpoints write them, so their proposals
+	// are delayed when checkpoints fall behind.
 	submit := n.checkpoints.throttled(n.proposer.submit)
 	n.leadership = &leadership{
 		replica:        n.replica,
@@ -354,6 +387,7 @@ func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 		first:          make(chan struct{}),
 	}
 
+	// The ticks of schedules create tasks, so they are also subject to the memory limit and to quotas.
 	schedules := calendar.New(stateClock.Now, n.replica.read, cfg.Logger)
 	dueTicks := n.memory.limitTicks(schedules.Commands)
 	n.leadership.scheduleTicker = clock.NewTicker(stateClock, submit, n.quotas.delayTicks(dueTicks))
@@ -481,7 +515,7 @@ func (n *Node) raftConfig() *raft.Config {
 	cfg.CommitTimeout = n.config.Raft.CommitTimeout
 	cfg.MaxAppendEntries = maxAppendEntries
 	cfg.BatchApplyCh = true
-	cfg.ShutdownOnRemove = false
+	cfg.ShutdownOnRemove = false // a removed member keeps running, and reports its removal
 
 	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not
 	// raft, deletes log entries.

@@ -14,11 +14,21 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A session is a worker's registration with the cluster, and owns the leases of the tasks that the
+// worker runs. The worker's heartbeats renew it. If no renewal arrives for a TTL, the leader
+// expires the session, which ends its leases.
+//
+// A session is silent once a heartbeat is overdue, well before it expires. The leader marks that in
+// the log, so that a new leader can continue the countdown instead of restarting it.
+//
+// The leader lease is unrelated to the leases of tasks. It is the short time after a quorum has
+// confirmed this member's leadership, during which the member may renew sessions.
+
 const (
 	// expireBatch is the most sessions that one command expires or marks as silent.
 	expireBatch = 256
-	// pruneStarted is the number of started tokens in a session at which the tokens of ended leases
-	// are discarded.
+	// pruneStarted is the size of session.started at which the tokens of leases that have ended are
+	// removed from it.
 	pruneStarted = 256
 	// spreadDivisor bounds the random delay, up to TTL/spreadDivisor, that a new leader adds to each
 	// deadline so that sessions do not all expire at once.
@@ -45,7 +55,7 @@ type Member struct {
 	HostFile string
 
 	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended
-	// because renewals could not arrive.
+	// because this process was paused or its leader lease had lapsed.
 	Expired, Pauses prometheus.Counter
 }
 
@@ -83,13 +93,13 @@ type Keeper struct {
 
 // session is the leader's record of one worker session.
 type session struct {
-	ttl     time.Duration // fullTTL, unless renewer has been revoked
-	fullTTL time.Duration
+	ttl     time.Duration // the TTL in effect: fullTTL, or the default once renewer is revoked
+	fullTTL time.Duration // the TTL with which the session was opened
 
-	renewer string // see renewer.go
-	local   bool   // see local.go
-	hosted  bool   // its worker runs in this process
-	polls   int    // requests that are waiting; see Hold
+	renewer string // the credential of the latest request, if the TTL exceeds the default
+	local   bool   // the worker's process hosts an embedded server, or may host it later
+	hosted  bool   // the worker runs in this process
+	polls   int    // the number of the worker's waiting requests, which keep the session alive
 
 	beat      time.Time // time of the last renewal
 	deadline  time.Time
@@ -99,7 +109,7 @@ type session struct {
 	silent  bool                // marked as silent in the log, or about to be
 	heard   bool                // renewed since it was marked as silent
 	started map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
-	pause   Pause
+	pause   Pause               // the worker's report that it has stopped leasing tasks
 }
 
 // New returns a Keeper that is inactive until Lead is called.
@@ -125,6 +135,8 @@ func (s *Keeper) Renew(id uint64) error {
 		return err
 	}
 
+	// The Keeper does not track the session. If the replicated state has it as open, the Keeper
+	// starts to.
 	var stored task.Session
 	open := false
 	s.member.Read(func(m *task.Machine) { stored, open = m.Session(id) })
@@ -194,7 +206,7 @@ func (s *Keeper) fresh(stored *task.Session, now time.Time) *session {
 }
 
 // MarkStarted records the tokens of leases whose tasks the worker has started. If the session
-// expires, each of those tasks counts a worker death.
+// expires, each of those tasks may have crashed the worker, so its count of worker deaths rises.
 func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	s.mu.Lock()
 	session := s.all[id]
@@ -315,7 +327,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// Run expires silent sessions until ctx is done.
+// Run expires the sessions that are not renewed in time, until ctx is done.
 func (s *Keeper) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -342,7 +354,8 @@ func (s *Keeper) check() time.Duration {
 		return step
 	}
 
-	// Neither may be called under s.mu: one reads the machine, and the other takes the lock.
+	// These calls must precede the lock: mayMark reads the machine, which is never done under s.mu,
+	// and revokedRenewers takes s.mu itself.
 	mayMark := s.mayMark()
 	revoked := s.revokedRenewers()
 
@@ -357,7 +370,10 @@ func (s *Keeper) check() time.Duration {
 		s.extendDeadlines(now, gap)
 	}
 	s.lastCheck = now
-	s.shorten(revoked, now.Add(-step)) // they were still valid at the previous check
+
+	// A session whose credential has been revoked loses its long TTL. The default TTL counts from the
+	// previous check, at which the credential was still valid.
+	s.shorten(revoked, now.Add(-step))
 
 	wait, due := s.due(now, step)
 	var changed []task.Silence
@@ -371,6 +387,9 @@ func (s *Keeper) check() time.Duration {
 	if len(changed) > 0 {
 		s.mark(term, changed)
 	}
+
+	// settle postpones the expiry of a session that still has Lease commands in flight, or leases
+	// that must first be released so that they do not count against their tasks.
 	if len(due) > 0 && dispatcher != nil {
 		due = s.settle(dispatcher, due)
 	}
@@ -407,7 +426,7 @@ func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due
 
 		left := session.deadline.Sub(now)
 		switch {
-		case session.proposing:
+		case session.proposing: // its expiry is already being proposed
 		case left > 0:
 			wait = min(wait, left)
 		case len(due) < expireBatch:
@@ -493,7 +512,7 @@ func (x *session) inherit(now time.Time, silence, ttl time.Duration) {
 }
 
 // silence returns the time since the last renewal, excluding periods in which renewals could not
-// arrive.
+// arrive. Those periods were added to the deadline, so it counts back from the deadline.
 func (x *session) silence(now time.Time, ttl time.Duration) time.Duration {
 	return max(ttl-x.deadline.Sub(now), 0)
 }
@@ -504,8 +523,9 @@ func (s *Keeper) mayMark() (may bool) {
 	return may
 }
 
-// silenceChanges returns the sessions that have become silent, or have been renewed again, since
-// the last mark. The caller must hold s.mu.
+// silenceChanges returns the sessions that have become silent, and the silent ones that have been
+// renewed, for up to expireBatch sessions. It updates their flags in advance, so that the next
+// check does not propose the same changes. The caller must hold s.mu.
 func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
 	var changes []task.Silence
 	for id, session := range s.all {
@@ -550,6 +570,8 @@ func (s *Keeper) unmark(changes []task.Silence) {
 	defer s.mu.Unlock()
 	for _, change := range changes {
 		if session := s.all[change.Session]; session != nil {
+			// A change with For == 0 was to end the silence, so that session is silent and renewed again.
+			// Any other change was to begin the silence.
 			session.silent = change.For == 0
 			session.heard = session.silent
 		}

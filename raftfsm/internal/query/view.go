@@ -8,6 +8,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A task's data can be in memory, in the state file, or partly in each. The machine in memory has
+// every live task, but may have evicted its payload to the file. A finished task belongs to its
+// queue's history, and stays in memory only until a checkpoint has written it to the file. A
+// checkpoint commits to the file first and tells the machine afterwards, so the two can disagree
+// about where a task is. The methods of View combine them.
+
 // View is a consistent view of the state in memory and on disk. It is valid only inside the
 // callback that receives it. That callback blocks the application of entries, so it must be quick
 // and must not propose.
@@ -75,9 +81,12 @@ func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	return found, err == nil, err
 }
 
-// fillValues loads the values that a task lacks if it has just finished. They are with the
-// journal's other values until a checkpoint moves them to the history, which the machine learns
-// only afterwards.
+// fillValues loads from the disk the journal values, such as step results, that a task lacks in
+// memory if it has just finished.
+//
+// The values are in one of two places. Until the next checkpoint, they are stored as they were
+// while the task was live. That checkpoint moves them into the task's record in the history. The
+// machine learns of the move only afterwards, so fillValues looks in the history first.
 func (v *View) fillValues(finished *task.Task) error {
 	if !finished.LacksValues() {
 		return nil
@@ -111,6 +120,8 @@ func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 	if stored.HistorySequence < v.watermark(stored.QueueNumber) || v.Erased(id) {
 		return task.Task{}, false, nil
 	}
+
+	// If the cluster's time was rewound after the task finished, its stored times need correcting.
 	v.CorrectFinished(&stored)
 	return stored, true, nil
 }
@@ -125,7 +136,8 @@ func (v *View) PeekTask(id task.ID) (task.Task, error) {
 	return t, err
 }
 
-// watermark returns the oldest sequence number in a queue's history that may be served.
+// watermark returns the sequence number of the oldest task in the history of the queue with the
+// given number. Tasks with lower sequence numbers have been trimmed, and must not be returned.
 func (v *View) watermark(number uint32) uint64 {
 	queue, ok := v.QueueByNumber(number)
 	if !ok {
@@ -165,7 +177,8 @@ func hydrate(disk *store.View, evicted *task.Task) error {
 		payload = stored.Payload
 	}
 
-	// A failure task uses the payload of its dead letter until a checkpoint has copied it.
+	// A failure task, which is created to handle another task's failure, has that task's payload.
+	// Until a checkpoint has copied the payload, it is stored only under the failed task's ID.
 	if errors.Is(err, store.ErrNotFound) && evicted.Failure != nil {
 		payload, err = disk.Payload(evicted.Failure.ID)
 	}
