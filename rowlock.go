@@ -11,9 +11,9 @@
 //
 // The server does not exit the process, handle signals, configure the Go runtime or register global
 // metrics. The Prometheus and gRPC libraries add /debug/vars, /debug/requests and /debug/events to
-// [http.DefaultServeMux], so serve the public from your own mux.
+// [http.DefaultServeMux], so use a mux of your own for a port that the public can reach.
 //
-// This package is for applications; docs/reference/go-packages.md lists the others.
+// This package is for applications. docs/reference/go-packages.md says which other packages are.
 //
 // To use servers in other processes, import only the packages client and worker. See
 // docs/guides/embedding.md.
@@ -52,12 +52,13 @@ type Server struct {
 // Open starts a server and returns when it accepts tasks. ctx limits only the start; the server
 // runs until [Server.Close].
 //
-// If the directory is in use, Open waits for it until the deadline of ctx, and then returns
-// [ErrLocked]. Without a deadline, it does not wait. With [Config.Join], it waits until it can use
-// the server in the directory or start its own, or until ctx is done.
+// If another server is using the directory, Open waits for the directory until the deadline of ctx,
+// and then returns [ErrLocked]. Without a deadline, it does not wait. With [Config.Join], Open
+// waits until it can connect to the server that uses the directory or start its own, or until ctx
+// is done.
 //
-// Open refuses a directory whose cluster has other members, and one that is not yet a data
-// directory but contains a name that Rowlock uses, such as incoming or images.
+// Open refuses a directory whose cluster has other members. It also refuses a directory that is not
+// yet a data directory but contains a file name that Rowlock uses, such as "incoming" or "images".
 //
 // The server does not run on Windows, where Open always returns an error that matches
 // [errors.ErrUnsupported].
@@ -115,6 +116,6 @@ func (s *Server) Done() <-chan struct{} { return s.server.Done() }
 // first, or their running tasks will run again. Close may be called more than once. If another
 // process hosts the server, Close only disconnects from it.
 //
-// It releases all goroutines and files, unless the disk hangs or the state machine has panicked.
+// Close releases all goroutines and files, unless the disk hangs or the state machine has panicked.
 // The directory may then stay locked until the process exits.
 func (s *Server) Close() error { return s.server.Close() }

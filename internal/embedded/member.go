@@ -28,11 +28,14 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
+// This file runs a cluster member inside the program's own process, which is called hosting it. It
+// translates the program's settings into the configuration of a cluster with one member.
+
 const (
 	// firstNodeID names the member in a new directory.
 	firstNodeID        = "n1"
 	defaultMemoryLimit = 256 << 20
-	// events is the size of the buffer for watchers, which takes 3 MiB.
+	// events is the number of task transitions that are buffered for watchers. They take 3 MiB.
 	events = 1 << 16
 	day    = 24 * time.Hour
 )
@@ -56,6 +59,9 @@ func host(ctx context.Context, settings settings) (*Server, *server.Server, erro
 	ready := make(chan *server.Server, 1)
 	config.Node.OnPanic = hosted.finish // Run may never return after a panic
 
+	// The member calls OnReady once it is ready, and keeps serving its API until OnReady returns. The
+	// callback therefore blocks until the member stops, and closes the program's client while the API
+	// still serves.
 	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
 		if hosted.client, err = member.InProcessClient(settings.Client); err != nil {
 			return err
@@ -86,8 +92,9 @@ func host(ctx context.Context, settings settings) (*Server, *server.Server, erro
 	}
 }
 
-// member returns the configuration of a single server without a Raft port that leaves the Go
-// runtime unchanged.
+// member validates the settings and returns the member's configuration. The member is the only one
+// in its cluster, so it has no Raft port. It shares the process with the program, so it does not
+// tune the Go runtime.
 func (c settings) member(ctx context.Context) (config server.Config, err error) {
 	limit := cmp.Or(c.MemoryLimit, defaultMemoryLimit)
 	switch {
@@ -149,7 +156,10 @@ func (c settings) member(ctx context.Context) (config server.Config, err error) 
 	}
 
 	c.addBackups(&config)
-	if exists { // a failing destination must not keep a server with data from starting
+
+	// A new server fails at once if its backup destination does not work. A server that already has
+	// data must start even then, so its destination is not tested.
+	if exists {
 		return config, nil
 	}
 	return config, c.BackupTo.Probe(ctx)
@@ -200,7 +210,9 @@ func (c settings) secure(config *server.Config) error {
 	})
 	bootstrap, tokenErr := access.ReadBootstrap(path("token"))
 
-	// The file may contain only hashes, so the program gets a token of its own, which is never stored.
+	// The program's own client needs a token, but the token file may contain only hashes of tokens.
+	// The program therefore gets a new token, which is accepted beside the file's and is never
+	// stored.
 	bootstrap.Token, _ = access.NewToken()
 	bootstrap.Hashes = append(bootstrap.Hashes, access.HashOf(bootstrap.Token))
 

@@ -29,10 +29,15 @@ type Config struct {
 	// Security enables TLS on all ports. Nil serves plaintext.
 	Security *cert.Security
 
-	// Reachable means that other machines can reach a port. Without authentication, New then returns
-	// ErrAuthRequired if the data directory was restored or has been served with authentication, and
-	// New or Run returns ErrJoinRequiresToken or ErrJoinRequiresCertificates instead of joining a
-	// cluster that requires them. Insecure overrides that, and erases the directory's record of it.
+	// Reachable means that other machines can reach one of the member's ports. A reachable member
+	// without authentication could expose data that was protected before, so it is refused:
+	//   - New returns ErrAuthRequired if the data directory was restored, or has been served with
+	//     authentication.
+	//   - New or Run returns ErrJoinRequiresToken or ErrJoinRequiresCertificates instead of joining a
+	//     cluster that requires those credentials.
+	//
+	// Insecure turns these checks off, and erases the data directory's record that it requires
+	// authentication.
 	Reachable, Insecure bool
 
 	// Reload triggers an immediate reload of the certificate files. It may be nil.
@@ -58,8 +63,9 @@ type Config struct {
 	// ShutdownDelay is how long a stopping member keeps serving while it reports that it is not ready.
 	ShutdownDelay time.Duration
 
-	// OnReady, if set, runs once the member is ready, with the configuration of a client for it. It
-	// can run a worker: the API serves until it returns. An error stops the member.
+	// OnReady, if set, runs once the member is ready. local configures a client that connects to this
+	// member. During a shutdown, the API keeps serving until OnReady returns, so OnReady can run a
+	// worker. An error from OnReady stops the member.
 	OnReady func(ctx context.Context, s *Server, local client.Config) error
 
 	// Logger defaults to a logger that discards its output.
@@ -82,18 +88,20 @@ type MembershipConfig struct {
 	// never bootstraps.
 	BootstrapExpect int
 
-	// Exposed is non-nil if the ports are unprotected. The server then refuses to bootstrap a new
-	// cluster, and returns this error. A member of an existing cluster only logs a warning.
+	// Exposed is non-nil if the ports are unprotected, and describes the problem. The server then
+	// returns Exposed instead of bootstrapping a new cluster. A member of an existing cluster only
+	// logs a warning.
 	Exposed error
 
-	// RaftReachable means that other machines can dial the Raft port. The server then waits for them
-	// before it bootstraps alone.
+	// RaftReachable means that other machines can dial the Raft port. Before it bootstraps a cluster
+	// alone, the server then waits to see whether members of an existing cluster dial it.
 	RaftReachable bool
 
 	// LeaveOnStop removes the member from the cluster during a graceful shutdown.
 	LeaveOnStop bool
 
-	// StatefulSet, if set, makes the membership follow its replica count.
+	// StatefulSet, if set, is the Kubernetes StatefulSet that runs the members. The membership then
+	// follows its replica count.
 	StatefulSet *statefulset.Set
 }
 

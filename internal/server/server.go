@@ -18,16 +18,16 @@ import (
 	"github.com/rowlock/rowlock/web"
 )
 
-// Server is a cluster member.
+// Server is a cluster member: a Raft node, and the API that serves it.
 type Server struct {
 	config      Config
 	credentials memberCredentials
-	former      *founding.Former
+	former      *founding.Former // finds or bootstraps the cluster
 	node        *raftfsm.Node
 	api         *rpc.Server
-	dashboard   net.Listener // nil without sockets
+	dashboard   net.Listener // the dashboard's Unix socket, or nil
 	memory      *memoryTuner // nil without Config.Memory
-	refused     chan error   // why the server must not join its cluster
+	refused     chan error   // receives the reason if the server must not join its cluster
 }
 
 // New opens the data directory and the listeners. With an empty directory it blocks until it has
@@ -50,15 +50,21 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		refused:     make(chan error, 1),
 	}
 
-	// Certificates can be renewed while the member waits for its cluster.
+	// openNode can wait a long time for a cluster, so renewed certificates must be loaded before Run
+	// starts.
 	stopWatching := s.watchCertificates(ctx)
 	defer stopWatching()
 
+	// Backups are set up in two parts: the check of their encryption keys is added before the node
+	// opens, and the schedule is attached once the node exists.
 	protectBackups(&cfg)
 	registry := NewRegistry()
 	if err := s.openNode(ctx, registry); err != nil {
 		return nil, err
 	}
+
+	// The record that the directory requires authentication may be written only under the directory's
+	// lock, which the node holds from here on.
 	cfg.recordAuthRequired()
 	registry.MustRegister(cfg.Membership.bootstrapsAloneMetric(), cfg.archiveConfiguredMetric())
 
@@ -147,7 +153,8 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	return err
 }
 
-// closeNode releases a node that was opened but never run.
+// closeNode releases a node that was opened but never run. A node releases its resources when Run
+// returns, so closeNode runs it with a cancelled context.
 func (s *Server) closeNode(ctx context.Context) error {
 	cancelled, cancel := context.WithCancel(ctx)
 	cancel()
