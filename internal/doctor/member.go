@@ -15,6 +15,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file examines one member through its API. Each check records a finding with d.add, whose
+// arguments are the grade, the name of the check, its subject, the suggested fix, and a formatted
+// message. d.good records a finding that needs no fix.
+
 // The thresholds for a member's clock offset from this machine or from another member.
 const (
 	clockWarning = 500 * time.Millisecond
@@ -28,9 +32,8 @@ func isFormingMessage(text string) bool {
 		strings.Contains(text, "waits for its group")
 }
 
-// minRoundTrips is the number of requests of which the fastest gives the round-trip time. If all of
-// them are slow, up to maxRoundTrips requests are sent, because this machine may have been briefly
-// busy.
+// The round-trip time to a member is that of the fastest of minRoundTrips requests. If all of them
+// are slow, up to maxRoundTrips requests are sent, because this machine may have been briefly busy.
 const minRoundTrips, maxRoundTrips = 3, 10
 
 // member is a member that responded.
@@ -77,7 +80,7 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 
 	id := examined.status.GetNodeId()
 	if examined.status.GetRole() == "forming" {
-		d.explained = true
+		d.explained = true // later checks need not report that no member is usable
 		problem := cmp.Or(examined.status.GetDegraded(), "the other servers have not been found")
 		d.add(Bad, "group", id,
 			"start the other servers with the same --join and --bootstrap-expect, and check that they can reach each other's API ports",
@@ -176,7 +179,8 @@ func (d *Doctor) measure(
 ) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
-		// A member waits for a leader before it refuses a token.
+		// A member waits up to LeaderPatience for a leader before it refuses a token. The timeout
+		// allows for that, so that an invalid token is not mistaken for a member that does not respond.
 		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)
 		sent := d.Now()
 		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
@@ -217,8 +221,9 @@ func (d *Doctor) version(member *member) {
 		version, member.status.GetFeatureLevel(), member.status.GetSupportedLevel())
 }
 
-// checkHeldLevel reports a --max-feature-level that withholds features, or that was set after the
-// level had risen.
+// checkHeldLevel warns if a member's --max-feature-level keeps the cluster from using features that
+// the member supports. It also warns if the cluster's level is already above the setting, which
+// cannot lower it.
 func (d *Doctor) checkHeldLevel(member *member) {
 	reported := member.status
 	switch held := reported.GetMaxFeatureLevel(); {

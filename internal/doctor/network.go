@@ -12,6 +12,10 @@ import (
 	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
+// This file checks the steps of a connection separately (DNS, the port and TLS), so that a finding
+// names the step that fails. The arguments of d.add are the finding's grade, the name of the check,
+// its subject, the suggested fix, and a formatted message.
+
 const (
 	// dialTimeout is the default and the minimum of Doctor.Timeout.
 	dialTimeout = 3 * time.Second
@@ -22,7 +26,7 @@ const (
 	slowRoundTrip = 100 * time.Millisecond
 	// expiresSoon is the remaining lifetime below which a certificate is graded Warning.
 	expiresSoon = 30 * 24 * time.Hour
-	// expiresNow is the remaining lifetime below which it is graded Bad.
+	// expiresNow is the remaining lifetime below which a certificate is graded Bad.
 	expiresNow = 3 * 24 * time.Hour
 )
 
@@ -58,7 +62,8 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	return true
 }
 
-// checkPort reports whether addr accepts a connection, and adds a finding.
+// checkPort reports whether addr accepts a connection, and adds a finding. what names the port in
+// the finding, such as "API".
 func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	network, address := unixsocket.Split(addr)
 	if network == "tcp" {
@@ -101,7 +106,7 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	config := d.TLS.Clone()
-	config.NextProtos = []string{"h2"}
+	config.NextProtos = []string{"h2"} // gRPC uses HTTP/2
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
 	if errors.As(err, new(tls.RecordHeaderError)) {
 		d.add(Bad, "tls", addr,

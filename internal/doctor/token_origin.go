@@ -12,12 +12,17 @@ import (
 // anonymousName is the name of a caller without credentials under --accept-anonymous.
 const anonymousName = "anonymous"
 
-// checkTokenOrigin reports the valid tokens of a name, and its OIDC grant, if a caller without a
-// token created them. Anyone who could reach the server at the time may hold them.
+// checkTokenOrigin warns of credentials that are still valid and were created by an unauthenticated
+// caller. Anyone who could reach the server at the time may hold them.
+//
+// token describes a name and all of its credentials. These are its secrets, which are the access
+// tokens that callers present, and its OIDC grant, which gives the name's roles to a subject or
+// group of an identity provider. Secrets that are sign-in sessions are not reported.
 func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
 	name := token.GetName()
 	suspect := func(creator string, end *timestamppb.Timestamp) bool {
-		// Before 0.8.0, a server without access control recorded no creator.
+		// A secret without a creator of its own has that of the name. If the name has none either, it
+		// counts as anonymous: before 0.8.0, a server without access control recorded no creator.
 		anonymous := cmp.Or(creator, token.GetCreatedBy(), anonymousName) == anonymousName
 		return anonymous && (end == nil || end.AsTime().After(d.Now()))
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Queue is the output form of a queue.
+// Queue is a queue as the command line prints it, in JSON, in YAML or as a table. NewQueue fills
+// its fields from the API's message, except for those with the tag api:"-".
 type Queue struct {
 	Name                string        `json:"name"`
 	Paused              bool          `json:"paused"`
@@ -37,10 +38,12 @@ type Queue struct {
 	Health              QueueHealth   `json:"health"`
 	Quotas              []Quota       `json:"quotas,omitempty" api:"-"` // set only by 'queue get'
 
-	// Holds has the holds on the whole queue, on kinds and on the first few keys. MoreHolds reports
-	// that further keys are held. A list of queues has neither.
-	Holds     []Hold `json:"holds,omitempty" api:"-"`
-	MoreHolds bool   `json:"more_holds,omitempty" api:"-"`
+	// Holds lists the holds, which keep some pending tasks from starting. It has those on the whole
+	// queue, on kinds of tasks and on the first few keys. It is empty in a list of queues.
+	Holds []Hold `json:"holds,omitempty" api:"-"`
+
+	// MoreHolds reports that more keys are held than Holds lists.
+	MoreHolds bool `json:"more_holds,omitempty" api:"-"`
 
 	OpenBreakers *OpenBreakers `json:"open_breakers,omitempty"`
 }
@@ -95,9 +98,12 @@ func (r *Rate) text() string {
 	return text
 }
 
-// BurstNote states how many tasks a rate can start in one period, or returns "" if that is no more
-// than its number. flag sets the burst. A full bucket starts its burst at once, and then a task
-// after each interval of the period but the last.
+// BurstNote returns a warning that a rate can start more than rate.Tasks tasks in one period, or ""
+// if it cannot. flag is the name of the flag that sets the burst.
+//
+// A rate is a token bucket that holds burst tokens, and gains rate.Tasks tokens per period at even
+// intervals. A full bucket starts burst tasks at once. Another rate.Tasks-1 tokens arrive before
+// the period ends.
 func BurstNote(rate *rowlockv1.Rate, flag string) string {
 	burst := cmp.Or(rate.GetBurst(), rate.GetTasks())
 	if burst <= 1 {
@@ -145,7 +151,8 @@ func Queues(now time.Time) func(*Table, []Queue) {
 func (q Queue) modeColumn() string {
 	mode := q.mode()
 
-	// The other columns show the other verdicts, and 80 characters have no room for more.
+	// Of the health verdicts, only "stuck" is added. The others are evident from the other columns,
+	// and the table must fit into 80 characters.
 	if q.Health.Verdict == "stuck" {
 		mode += ",stuck"
 	}
@@ -225,7 +232,7 @@ func usage(used, limit uint64, format func(uint64) string) string {
 	return fmt.Sprintf("%s of at most %s (%d%%)", format(used), format(limit), percent)
 }
 
-// table adds the settings that are set.
+// table adds the settings that are set. Table.Pair omits a pair whose value is empty.
 func (s QueueSettings) table(table *Table) {
 	count := func(name string, n uint64) {
 		if n > 0 {

@@ -13,9 +13,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// This file formats the journal of a task. JSON and YAML show the entries as they are recorded. A
-// table shows two of them as the handler's author thinks of them: the sleep between a step's
-// attempts is a backoff (delayedStep), and a race that a step has won is done (withStepWinners).
+// This file formats the journal of a task: the record of the steps, sleeps, signals and child tasks
+// of its handler, from which a later attempt resumes. The type Step is an entry of any kind.
+//
+// JSON and YAML show the entries as they are recorded. A table differs in two cases, to match the
+// handler's code. The wait between two attempts of a step is recorded as a sleep, but shown as a
+// backoff (delayedStep). A race, which waits for the first of several operations, is recorded as
+// cancelled if a step wins it, but shown as done (withStepWinners).
 
 // Journal is a task's journal, or its first page.
 type Journal struct {
@@ -27,7 +31,7 @@ type Journal struct {
 	MessageDigests []Digest          `json:"message_digests,omitempty"`
 }
 
-// Step is an entry of a journal.
+// Step is an entry of a journal. Its fields are documented at rowlockv1.JournalEntry.
 type Step struct {
 	Number       uint32          `json:"number"`
 	Position     uint32          `json:"position,omitempty"`
@@ -150,15 +154,17 @@ func Steps(now time.Time) func(*Table, []Step) {
 	}
 }
 
-// delayedStep returns the name of the step whose backoff the entry is, or false if it is not a
-// backoff. Older servers send no mark.
+// delayedStep reports whether the entry is the backoff between two attempts of a step, and returns
+// that step's name. A backoff is a sleep that is named after the step, with protocol.RetrySuffix.
+// The Backoff field tells it from a handler's own sleep with such a name. Older servers do not send
+// that field, and the name alone then decides.
 func (s Step) delayedStep() (name string, ok bool) {
 	name, ok = strings.CutSuffix(s.Name, protocol.RetrySuffix)
 	isSleep := s.Kind == rowlockv1.JournalEntry_sleep.String()
 	return name, ok && isSleep && (s.Backoff == nil || *s.Backoff)
 }
 
-// kind returns the entry's kind for a table, in which a backoff is not a sleep.
+// kind returns the entry's kind for a table: the recorded kind, or "backoff" for a step's backoff.
 func (s Step) kind() string {
 	if _, ok := s.delayedStep(); ok {
 		return "backoff"
@@ -166,7 +172,8 @@ func (s Step) kind() string {
 	return s.Kind
 }
 
-// retryingSteps returns the names of the steps that wait for an attempt of their own.
+// retryingSteps returns the names of the steps that are waiting out a backoff before their next
+// attempt.
 func retryingSteps(entries []Step) map[string]bool {
 	names := map[string]bool{}
 	for _, entry := range entries {
@@ -178,9 +185,12 @@ func retryingSteps(entries []Step) map[string]bool {
 	return names
 }
 
-// withStepWinners returns a copy of entries in which a race that a step has won is done. A race
-// entry covers only the handles that are not steps, so the worker cancels it, and records the
-// winner as a step with the race's name.
+// withStepWinners returns a copy of entries in which a race that a step has won is done.
+//
+// The server decides a race, but steps run in the worker, so a race entry lists only the candidates
+// that are not steps. If a step finishes first, the worker cancels the race entry, and records the
+// winner in a step entry with the race's name. The copy of the race takes its outcome from that
+// entry.
 func withStepWinners(entries []Step) []Step {
 	step := rowlockv1.JournalEntry_step.String()
 	records := map[string]Step{}
@@ -204,7 +214,8 @@ func withStepWinners(entries []Step) []Step {
 	return out
 }
 
-// state returns the entry's state and, for a failure, whether a retry can undo it.
+// state returns the entry's state for a table. For a failure, it adds whether a retry can undo it.
+// retrying is the result of retryingSteps.
 func (s Step) state(retrying map[string]bool) string {
 	failed := s.State == rowlockv1.JournalEntry_failed.String() ||
 		s.State == rowlockv1.JournalEntry_timed_out.String()

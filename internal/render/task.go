@@ -17,7 +17,8 @@ import (
 // the functions that describe one field return "" if there is nothing to show. The journal is in
 // step.go.
 
-// Task is the output form of a task.
+// Task is a task as the command line prints it, in JSON, in YAML or as a table. Its fields are
+// documented at rowlockv1.Task.
 type Task struct {
 	ID              string          `json:"id"`
 	Queue           string          `json:"queue"`
@@ -97,7 +98,7 @@ type Options struct {
 	Cost               uint32  `json:"cost,omitempty"`
 }
 
-// FailureHandler describes the failure task of a task.
+// FailureHandler describes a task's failure task, which is created if the task becomes a dead letter.
 type FailureHandler struct {
 	Kind  string `json:"kind"`
 	Queue string `json:"queue,omitempty"`
@@ -113,7 +114,7 @@ type FailedTask struct {
 	WaitingForQueue string `json:"waiting_for_queue,omitempty"`
 }
 
-// pairs adds the options that follow the singleton key to a table.
+// pairs adds the options to a table, except for SingletonKey and Ordered, which the caller shows.
 func (o Options) pairs(pair func(name, value string)) {
 	pair("sticky key", o.StickyKey)
 	pair("requires", labels(o.Require))
@@ -203,14 +204,16 @@ func NewTask(t *rowlockv1.Task) Task { return one[Task](t) }
 // NewTasks converts a page of tasks.
 func NewTasks(list []*rowlockv1.Task) []Task { return all[Task](list) }
 
+// complete adjusts a task after its fields have been copied from the API's message. The policy for
+// a failed parent means nothing for a task without parents, so it is not shown.
 func (t *Task) complete(*rowlockv1.Task) {
 	if len(t.Dependencies) == 0 {
 		t.OnParentFailure = ""
 	}
 }
 
-// Tasks returns a function that adds a row for each task. A page with crontab entries has a final
-// column for their commands.
+// Tasks returns a function that adds a row for each task. If any task of a page runs a command from
+// a crontab, the page has a final column for the commands.
 func Tasks(now time.Time) func(*Table, []Task) {
 	return func(table *Table, page []Task) {
 		table.Head("id", "queue", "kind", "state", "priority", "attempt", "age", "what")
@@ -267,7 +270,8 @@ func (t Task) summary(now time.Time) string {
 	return t.activity(now)
 }
 
-// cancelling reports whether the task is within the grace period of a cancellation.
+// cancelling reports whether the task has been cancelled gracefully and has not ended yet, so that
+// its handler still has time to clean up.
 func (t Task) cancelling() bool {
 	return t.CancelAt != nil && t.FinishedAt == nil &&
 		t.State != rowlockv1.Task_dead_letter.String()
@@ -333,8 +337,9 @@ func (t Task) lastError() (last *TaskError) {
 	return last
 }
 
-// failureCounts describes the failed attempts and worker deaths of a task that has errors. The
-// counters can restart, and Errors has only the newest, so each count is the larger of the two.
+// failureCounts describes the failed attempts and worker deaths of a task that has errors. There
+// are two sources, and both can be too low: the task's counters can restart, and Errors keeps only
+// the newest errors. Each count is therefore the larger of the counter and the number in Errors.
 func (t Task) failureCounts() string {
 	lost := 0
 	for _, e := range t.Errors {

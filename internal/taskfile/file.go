@@ -34,14 +34,14 @@ const (
 
 // File is a file of tasks that can be read more than once.
 type File struct {
-	name         string // as given; path differs for a temporary copy
-	path         string
+	name         string // the path that the user gave
+	path         string // the file that is read: name, or a temporary copy
 	table        *Table // nil for a JSON file
-	temporary    bool
+	temporary    bool   // path is a temporary copy, which Close removes
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // may be nil
-	checked      *cache             // nil until Check succeeds
-	summaries    []Summary          // set by Check
+	checked      *cache             // the tasks that Check has parsed; nil until Check succeeds
+	summaries    []Summary          // one for each batch; set by Check
 }
 
 // Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that
@@ -112,7 +112,8 @@ type Batch struct {
 // batchSize is the size of the current batch.
 type batchSize struct{ tasks, bytes int }
 
-// add counts a task, and reports whether it starts a batch.
+// add counts a task, and reports whether it is the first of a batch. If the task does not fit into
+// the current batch, the count restarts for a new one.
 func (s *batchSize) add(newTask *rowlockv1.NewTask) bool {
 	size := proto.Size(newTask) + 8 // for the field's tag and length
 	if s.tasks == batchTasks || s.bytes+size > batchBytes {
@@ -186,7 +187,8 @@ func (f *File) Batches(fn func(Batch) error) error {
 // LineError is an error in the task that starts on a given line.
 type LineError = input.LineError
 
-// lines calls fn with each task and the line on which it starts.
+// lines calls fn with each task and the line on which it starts. It takes the tasks from the cache
+// as far as that reaches, and parses the rest of the file.
 func (f *File) lines(fn func(number int, newTask *rowlockv1.NewTask) error) error {
 	parser := newParser(f.defaults, f.defaultQueue)
 	skip := 0 // the tasks at the start of the file that the cache has supplied
@@ -214,7 +216,8 @@ func (f *File) lines(fn func(number int, newTask *rowlockv1.NewTask) error) erro
 	})
 }
 
-// Scan calls fn with each JSON value of the file.
+// Scan calls fn with the text of each JSON value in the file, and the number of the line on which
+// the value starts. longest is the size limit of a value in a JSON file, in bytes.
 func (f *File) Scan(longest int, fn func(number int, text []byte) error) error {
 	file, err := os.Open(f.path)
 	if err != nil {
