@@ -17,9 +17,13 @@ import (
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 )
 
+// A worker runs a task's script from the top in every attempt. The task's journal, which the
+// servers store, records the result of each step by name, so a later attempt gets the recorded
+// result instead of repeating the work.
+//
 // These commands do not connect to the servers. Each turns its arguments into a stepsocket.Request,
-// which call (call.go) sends to the worker that runs the script. The commands for timers and
-// signals are in wait.go, and 'step candidate' is in candidate.go.
+// which the function call (call.go) sends to the worker that runs the script. The commands for
+// timers and signals are in wait.go, and 'step candidate' is in candidate.go.
 
 // Command returns the 'rowlock step' command.
 func Command(p *cli.Program) *cobra.Command {
@@ -43,8 +47,9 @@ Exit codes:
   other  the exit code of the command of 'step exec'`,
 		Example: `  rowlock step exec ask -- ./ask-manager
   rowlock step wait approval --timeout 3d`,
-		// This replaces the hook of the root command. The step commands have no settings, and the
-		// arguments of a step's command must not be trimmed.
+		// This hook replaces that of the root command, which loads settings and trims spaces from
+		// arguments. The step commands have no settings, and the arguments after "--" must reach the
+		// step's program unchanged.
 		PersistentPreRunE: rejectEmptyFlags,
 	}
 
@@ -150,7 +155,9 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 			Retries:  retries,
 			Duration: *timeout,
 		}
-		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag) // 'step run' has none
+
+		// Only 'step exec' has --final. For 'step run', the lookup fails and leaves Final empty.
+		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag)
 		if slices.ContainsFunc(req.Final, func(code int) bool { return code < 1 || code > 255 }) {
 			return cli.Usagef("--final takes exit codes from 1 to 255")
 		}
@@ -159,7 +166,9 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 	return cmd
 }
 
-// retriesOf returns the retry policy that the flags give, or nil.
+// retriesOf returns the step's own retry policy, or nil if neither --max-attempts nor a backoff
+// flag is set. attempts is the value of --max-attempts. If needsAttempts is set, as for 'step run',
+// the backoff flags are rejected without --max-attempts.
 func retriesOf(
 	flags *pflag.FlagSet, attempts int, needsAttempts bool, backoff *cli.BackoffFlags,
 ) (*stepsocket.Retries, error) {
@@ -242,7 +251,9 @@ cancels them.`,
 	task.AddForChild(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// Validation requires a queue, so the default queue stands in for the parent's.
+		// Without a QUEUE argument, the child goes to its parent's queue, which the worker fills in.
+		// task.Task rejects an empty queue, so the default queue serves as a placeholder until the
+		// flags have been validated.
 		queue := client.DefaultQueue
 		if len(args) > 1 {
 			queue = args[1]

@@ -19,14 +19,19 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// This file has 'task cancel', 'task retry' and 'task delete'. Each has two forms. With task IDs,
-// the command sends the requests itself, and prints a result for each task (bulk.go). With flags
-// that select tasks, it starts a bulk operation on the servers (package operation).
+// This file has 'task cancel', 'task retry' and 'task delete'. Each has two forms:
+//
+//   - With task IDs, the command sends the requests itself, and prints a result for each task. A
+//     value of type bulk (bulk.go), called a bulk change, describes those requests.
+//   - With flags that select tasks, the command starts a bulk operation (package operation). The
+//     servers then find and change the tasks, and continue even if the command is interrupted.
 
 // taskChange implements a command that changes either the tasks given by ID or all tasks that its
 // flags select.
 type taskChange struct {
 	operation.Runner
+
+	// The values of the flags that select tasks.
 	queue  string
 	kind   string
 	states []string
@@ -119,7 +124,10 @@ func (t *taskChange) change(
 		scope += " that match"
 	}
 
-	// Use a filter, because an older server would ignore failed_only.
+	// A retry that names no states must cover only tasks that have failed, or delayed tasks would run
+	// early. The API's failed_only option does that, but an older server would ignore it. The
+	// condition is therefore added to the filter, in the form that the cluster's feature level
+	// supports.
 	if t.Action == client.RetryAction {
 		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 		if err != nil {
@@ -179,7 +187,9 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 		case *grace < 0:
 			return cli.Usagef("--grace %s: want 0 or more", *grace)
 		case cmd.Flags().Changed("unique-key"):
-			// An empty key must get here too, because --queue alone selects the whole queue.
+			// With --unique-key, --queue names the key's queue and is not a selection. This case tests
+			// whether the flag was given, not its value: otherwise an empty key would leave only --queue,
+			// and the command would cancel the whole queue.
 			key.queue = change.queue
 			change.queue = ""
 			if change.selects() {
@@ -308,23 +318,29 @@ and listed, except the named one, which must be sent again.`,
 		if err != nil {
 			return err
 		}
-		with, err := fix.value(p, cmd.Flags(), queue)
-		if err := cmp.Or(err, checkStepFlags(cmd, args, with != nil)); err != nil {
+		corrections, err := fix.value(p, cmd.Flags(), queue)
+		if err := cmp.Or(err, checkStepFlags(cmd, args, corrections != nil)); err != nil {
 			return err
 		}
-		if with != nil && len(args) == 0 {
+		if corrections != nil && len(args) == 0 {
 			return cli.Usagef(
 				"--payload, --priority and --timeout require task IDs; to correct many tasks, use 'rowlock dlq retry --edit'")
 		}
 
 		step := cmp.Or(*fromStep, *onlyStep)
+
+		// direct retries the tasks that are given by ID. It chooses the request, and then wraps it in
+		// functions that collect warnings for the user.
 		direct := func(ctx context.Context, c *cli.Connection, ids []string) error {
 			retry := retryTasks(c, change.KeepDependencies)
-			if with != nil {
-				retry = retryCorrected(c, with, change.KeepDependencies)
+			if corrections != nil {
+				retry = retryCorrected(c, corrections, change.KeepDependencies)
 			}
 
 			var notes strings.Builder
+
+			// The reason unique_key_lost warns that the task's unique key has passed to another task, and
+			// failure_stands that the retry keeps a step's failure instead of running the step again.
 			switch {
 			case step != "":
 				retry = retryStep(c, step, *onlyStep != "", &notes)
@@ -350,7 +366,8 @@ and listed, except the named one, which must be sent again.`,
 }
 
 // takeDestination returns the queue to which a retry moves the tasks in args, or "" if there is
-// none. With IDs, --queue is that destination, so it is removed from the selection.
+// none. --queue has two meanings: without IDs it selects tasks, and with IDs it is the destination.
+// In the second case t.queue is cleared, because runE rejects IDs together with a selection.
 func (t *taskChange) takeDestination(cmd *cobra.Command, args []string) (string, error) {
 	if len(args) == 0 || !cmd.Flags().Changed("queue") {
 		return "", nil
@@ -366,7 +383,8 @@ func (t *taskChange) takeDestination(cmd *cobra.Command, args []string) (string,
 	return queue, nil
 }
 
-// checkStepFlags validates --from-step and --only-step.
+// checkStepFlags validates --from-step and --only-step. corrected says whether a flag such as
+// --payload changes the task before the retry.
 func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
 	for _, name := range []string{"from-step", "only-step"} {
 		switch {
@@ -437,8 +455,8 @@ The data of a deleted task stays on disk and in new backups until 'rowlock vacuu
 	return cmd
 }
 
-// deleteTasks returns a bulk change that deletes tasks. If only is specified, tasks in any other
-// state are not deleted.
+// deleteTasks returns a bulk change that deletes tasks. Unless the parameter only is
+// Task_unspecified, a task is deleted only if it is in that state.
 func deleteTasks(c *cli.Connection, only rowlockv1.Task_State) bulk {
 	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only}

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// stepRepairs is the feature level of complete-step.
+// stepRepairs is the lowest feature level at which a cluster supports 'rowlock task complete-step'.
 const stepRepairs = 9
 
 // completedStep is the output of 'rowlock task complete-step'.
@@ -53,11 +53,15 @@ A dead letter is retried, unless another of its steps has failed too. Complete t
 		if request.TaskId, err = cli.TaskID(args[0]); err != nil {
 			return err
 		}
+
+		// An empty value is not valid JSON, so it counts as a result only with --raw.
 		missing := !cmd.Flags().Changed("result") || (*result == "" && !*raw)
 		if missing {
 			return cli.Usagef(
 				"--result is required; for a step that returns nothing, pass --result null")
 		}
+
+		// ReadPayload's errors name the flag --payload, which this command calls --result.
 		if request.Result, err = cli.ReadPayload(p, *result, *raw); err != nil {
 			return cli.Usagef("%s", strings.Replace(err.Error(), "--payload", "--result", 1))
 		}

@@ -93,11 +93,15 @@ command with the same --request-id and the unchanged file. The command fails if 
 		if err != nil {
 			return err
 		}
-		if newTask.GetTraceContext() == "" { // Continue the trace of the task that runs this command.
+
+		// If this command runs inside a task's handler, the new task continues that task's trace.
+		if newTask.GetTraceContext() == "" {
 			newTask.TraceContext = p.TraceParent()
 		}
 
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			// Data that is piped to the command does not become the payload without --payload -, so warn
+			// if any is left unread.
 			if !cmd.Flags().Changed("payload") {
 				defer p.TellUnread("the task has no payload: use --payload - to read it")
 			}
@@ -108,7 +112,8 @@ command with the same --request-id and the unchanged file. The command fails if 
 }
 
 // queueArg returns the queue that the arguments of 'rowlock enqueue' name, or "" if there are no
-// arguments. A further argument is probably a payload, so the errors say how to pass one.
+// arguments. The command takes only one argument. A user who gives two has probably passed the
+// payload as an argument, before or after the queue, so the errors point to --payload.
 func queueArg(args []string) (string, error) {
 	switch {
 	case len(args) == 0:
@@ -131,7 +136,7 @@ func enqueueOne(
 	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{task}, RequestId: call.RequestID}
 	resp, err := c.TaskAPI.Enqueue(ctx, req)
 	if err != nil {
-		return call.Unsure(err)
+		return call.Unsure(err) // if the outcome is unknown, this adds how to retry safely
 	}
 
 	result := resp.GetResults()[0]
@@ -142,6 +147,8 @@ func enqueueOne(
 		p.TellPast("at", task.GetRunAt(), "the task runs immediately")
 	}
 
+	// Existing means that another task already holds the unique key, so no task was created. The
+	// server omits that task's ID if the caller may not see it.
 	if result.GetExisting() && result.GetTaskId() == "" {
 		const hidden = "the unique key is in use by a task that this token may not see"
 		if call.Wait {
@@ -192,12 +199,12 @@ func awaitTask(
 	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
 	id string, timeout time.Duration,
 ) error {
-	waiting, cancel := cli.WithTimeout(ctx, timeout)
+	waitCtx, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
-	task, err := awaitEnd(waiting, p, c, out, id)
+	task, err := awaitEnd(waitCtx, p, c, out, id)
 	if err != nil {
 		code, text := cli.Explain(ctx, err)
-		if ctx.Err() == nil && waiting.Err() != nil {
+		if ctx.Err() == nil && waitCtx.Err() != nil { // only --wait-timeout has expired
 			code = cli.ExitFailed
 			text = fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
 		}

@@ -15,10 +15,13 @@ import (
 )
 
 // 'rowlock enqueue --from-file' sends a file in several requests, so it can be interrupted halfway.
-// Each request's ID is derived from --request-id, and the same command therefore resumes without
-// duplicates: the servers replay the results of the requests that they have applied.
-// enqueue_resume.go checks that the file has not changed in between, and enqueue_table.go has the
-// flags for CSV and TSV.
+// In this file, a batch is the tasks of one such request. It is unrelated to the batches of
+// 'rowlock batch'.
+//
+// Each request's ID is derived from --request-id, so repeating the command resumes it without
+// duplicates: for a request that the servers have already applied, they return the recorded
+// response and enqueue nothing. Such a response is called replayed. enqueue_resume.go checks that
+// the file has not changed in between, and enqueue_table.go has the flags for CSV and TSV.
 
 // enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any
 // task.
@@ -54,6 +57,9 @@ func enqueueFile(
 			total:     total,
 			summaries: file.Summaries(),
 		}
+
+		// A request ID that the user supplied may belong to an interrupted run. Before anything is
+		// sent, check that the batches of that run are unchanged in the file.
 		if cmd.Flags().Changed("request-id") {
 			if err := sender.verify(ctx); err != nil {
 				return err
@@ -79,13 +85,14 @@ func enqueueFile(
 func fileDefaults(
 	p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task *cli.TaskFlags,
 ) (*rowlockv1.NewTask, error) {
-	described := false
-	all := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(cli.TaskFlags).Add(all)
-	all.VisitAll(func(flag *pflag.Flag) {
-		described = described || cmd.Flags().Changed(flag.Name)
+	// The command has other flags too. Registering the task flags in an empty set yields their names.
+	anySet := false
+	taskFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(cli.TaskFlags).Add(taskFlags)
+	taskFlags.VisitAll(func(flag *pflag.Flag) {
+		anySet = anySet || cmd.Flags().Changed(flag.Name)
 	})
-	if !described {
+	if !anySet {
 		return nil, nil
 	}
 
@@ -104,18 +111,23 @@ type fileSender struct {
 	tasks rowlockv1.TaskServiceClient
 	out   *render.List[fileResult]
 	bar   *cli.Progress
-	total int
+	total int // the number of tasks in the file
 
+	// summaries has the digest and the line range of each batch.
 	summaries []taskfile.Summary
-	verified  map[int]bool // the batches that are known to be the same as in an earlier run
+	// verified has the numbers of the batches that an earlier run sent with the same content.
+	verified map[int]bool
 
-	batches  int // the number of batches that have been sent
-	accepted int
-	refused  int
-	first    error // error of the first rejected task
+	batches  int   // the number of batches that have been sent
+	accepted int   // the number of tasks that the servers have accepted
+	refused  int   // the number of tasks that the servers have rejected
+	first    error // the error of the first rejected task
 
-	replayed     int // tasks in unverified batches whose response was replayed
-	lastReplayed int // line of the last replayed task
+	// replayed counts the tasks whose batch got a replayed response but is not in verified. Those
+	// lines may have changed since the earlier run, so outcome warns about them.
+	replayed int
+	// lastReplayed is the line number of the last task that replayed counts.
+	lastReplayed int
 }
 
 // fileResult is the result of enqueueing one task from a file.
@@ -128,8 +140,8 @@ type fileResult struct {
 // send enqueues one batch. Its request ID is derived from --request-id and the batch number, so
 // repeating the command creates no duplicates.
 func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
-	// A file that takes several requests gets this advice in advance, because a killed command could
-	// not print its request ID later.
+	// A file that takes several requests can be left half sent. The request ID is printed before the
+	// first request, because the command cannot print it after being killed.
 	if s.batches == 0 && len(batch.Tasks) < s.total {
 		fmt.Fprintf(s.p.Stderr,
 			"To resume after an interruption, repeat the command with --request-id %s\n",
@@ -168,6 +180,7 @@ func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
 		}
 	}
 
+	// Remove the progress bar from the terminal while the results are printed.
 	s.bar.Clear()
 	defer s.bar.Add(len(page))
 	return s.out.Page(page)

@@ -15,9 +15,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// This file has 'task steps', which lists a task's journal, and the parts of 'task retry' and 'task
-// cancel' (change.go) that concern steps. Most of those only add notes that tell the user what will
-// run again.
+// This file has 'task steps', which lists a task's journal: the recorded steps, sleeps, signals and
+// children that a new attempt does not repeat. It also has the parts of 'task retry' and 'task
+// cancel' (change.go) that concern steps.
+//
+// Most of those parts only tell the user what will run again. They write warnings to a buffer
+// called notes, which 'task retry' prints after its results. The type bulk (bulk.go) holds the
+// function that sends a request for a list of task IDs, so a warning is added by wrapping that
+// function.
 
 func stepsCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -50,6 +55,7 @@ A finished task has large step results only if its queue had --keep-step-values 
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			// An empty journal with More set makes completeJournal read from the first page.
 			journal := &rowlockv1.Journal{More: true}
 			if err := completeJournal(ctx, c, id, journal, *stale); err != nil {
 				return cli.AboutTask(id, err)
@@ -66,7 +72,8 @@ A finished task has large step results only if its queue had --keep-step-values 
 	return cmd
 }
 
-// printStepNotes explains why values are omitted, and names the first step that is reopened.
+// printStepNotes explains why values are missing from the listed entries, if any are. It also names
+// the first step that is reopened, which means that the task's next attempt runs it again.
 func printStepNotes(w io.Writer, entries []render.Step) {
 	if why := render.WhyOmitted(entries...); why != "" {
 		fmt.Fprintf(w, "Some values are omitted: %s.\n", why)
@@ -81,7 +88,8 @@ func printStepNotes(w io.Writer, entries []render.Step) {
 	}
 }
 
-// completeJournal appends the remaining pages to a journal, which may be nil.
+// completeJournal fetches the entries that follow those in journal, and appends them. It does
+// nothing if journal is nil or its More field is false.
 func completeJournal(
 	ctx context.Context, c *cli.Connection, id string, journal *rowlockv1.Journal, stale bool,
 ) error {
@@ -110,12 +118,13 @@ func appendPages(
 	return nil
 }
 
-// stepRules is the feature level of mailboxes, graceful cancellation and --only-step. An older
-// server ignores their request fields.
+// stepRules is the feature level that adds mailboxes, graceful cancellation and --only-step. An
+// older server would silently ignore the request fields of these features, so the commands check
+// the level before they send such a request.
 const stepRules = 6
 
-// retryStep retries one task from a journal entry, or repeats only that entry, and describes the
-// effect in notes.
+// retryStep returns a bulk change for a single task ID. It retries the task from the named journal
+// entry on or, if only is set, repeats just that entry. It describes the effect in notes.
 func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk {
 	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		if only {
@@ -124,7 +133,8 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 			}
 		}
 
-		// List the signals first, because the handler may forget them after the retry.
+		// List the signals before the retry. Afterwards the handler may already be running, and may
+		// remove them from the journal.
 		id := ids[0]
 		kept := describeKeptSignals(ctx, c, id, name)
 		response, err := c.StepAPI.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{
@@ -134,7 +144,7 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 			RequestId: requestID,
 		})
 		result := &rowlockv1.TaskResult{Id: id}
-		if response.GetTaskId() != id {
+		if response.GetTaskId() != id { // the retry has enqueued a copy of a finished task
 			result.NewId = response.GetTaskId()
 		}
 
@@ -150,8 +160,9 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 	return bulk{done: "retried", call: call}
 }
 
-// noteIdempotencyKeys warns that repeated steps keep their idempotency keys. It writes nothing if
-// the retry created a new task in a cluster below the level stepRules, where they get new keys.
+// noteIdempotencyKeys warns that repeated steps keep their idempotency keys. There is one
+// exception, for which it writes nothing: if the retry created a new task and the cluster's feature
+// level is below stepRules, the steps get new keys.
 func noteIdempotencyKeys(
 	ctx context.Context, c *cli.Connection, result *rowlockv1.TaskResult, notes io.Writer,
 ) {
@@ -173,7 +184,8 @@ func isArrivedSignal(entry *rowlockv1.JournalEntry) bool {
 
 // describeRemoved lists the entries that a retry has removed from the journal.
 func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
-	if response.GetReplayed() { // the journal had already changed
+	// A replayed response means that an earlier try of the same request had already changed the journal.
+	if response.GetReplayed() {
 		return
 	}
 
@@ -213,6 +225,7 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 		return ""
 	}
 
+	// Name only the latest signals, to keep the line bounded.
 	const limit = 100
 	if more := len(kept) - limit; more > 0 {
 		kept = append(kept[more:], fmt.Sprintf("and %d earlier ones", more))
@@ -222,20 +235,21 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 		strings.Join(kept, ", "))
 }
 
-// noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again.
-// It checks the first 100.
+// noteRepeatedSteps wraps retry to warn about finished tasks that had steps. Retrying a finished
+// task enqueues a copy, which may run all the steps again. Each check takes further requests, so
+// only the first 100 such tasks are checked.
 func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
-	left := 100
+	checksLeft := 100
 	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		results, err := retry.call(ctx, ids, requestID)
 		for _, result := range results {
 			// A task that is corrected in place keeps its ID and its steps.
 			isNewTask := result.GetNewId() != "" && result.GetNewId() != result.GetId()
-			if !isNewTask || result.GetError().GetCode() != 0 || left == 0 {
+			if !isNewTask || result.GetError().GetCode() != 0 || checksLeft == 0 {
 				continue
 			}
 
-			left--
+			checksLeft--
 			if keys := repeatedKeys(ctx, c, result.GetId()); keys != "" {
 				fmt.Fprintf(notes,
 					"Warning: task %s had finished, so task %s runs all its steps again, with %s idempotency keys. "+
@@ -248,8 +262,9 @@ func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	return bulk{done: retry.done, call: call}
 }
 
-// repeatedKeys describes the idempotency keys with which a retry repeats the steps of a finished
-// task. It returns "" if none are repeated. The retry has succeeded, so errors are ignored.
+// repeatedKeys says which idempotency keys the copy of the finished task id uses when it runs that
+// task's steps again. It returns "new" or "the same", for use in a sentence, or "" if no step runs
+// again. The retry has already succeeded, so errors are not reported.
 func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 	steps, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true})
 	if steps.GetJournal().GetTotal() == 0 {
@@ -266,22 +281,25 @@ func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 	return "the same"
 }
 
-// noteReasons adds a warning to notes for each reason with one of the codes that the explanation of
-// a retried task had. It checks the first 100 tasks, and ignores errors, which must not prevent the
-// retry.
+// noteReasons wraps retry to warn about conditions that 'rowlock task explain' reports as reasons.
+// It asks the server to explain each task before the retry changes the task. If the retry then
+// succeeds, each reason with one of the given codes becomes a warning in notes.
+//
+// Only the first 100 tasks are checked. A failure to explain a task is ignored, because it must not
+// prevent the retry.
 func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string) bulk {
-	left := 100
+	checksLeft := 100
 	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		before := make([]*rowlockv1.ExplainTaskResponse, min(left, len(ids)))
-		left -= len(before)
-		for i := range before {
-			before[i], _ = c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: ids[i]})
+		explanations := make([]*rowlockv1.ExplainTaskResponse, min(checksLeft, len(ids)))
+		checksLeft -= len(explanations)
+		for i := range explanations {
+			explanations[i], _ = c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: ids[i]})
 		}
 
 		results, err := retry.call(ctx, ids, requestID)
-		for i, result := range results[:min(len(results), len(before))] {
+		for i, result := range results[:min(len(results), len(explanations))] {
 			retried := err == nil && result.GetError().GetCode() == 0
-			for _, reason := range before[i].GetReasons() {
+			for _, reason := range explanations[i].GetReasons() {
 				if retried && slices.Contains(codes, reason.GetCode()) {
 					fmt.Fprintf(notes, "Warning: task %s %s.\n", ids[i], reason.GetMessage())
 				}
@@ -292,9 +310,9 @@ func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string
 	return bulk{done: retry.done, call: call}
 }
 
-// reportCancellations says what became of the first 10 tasks of a graceful cancellation: each may
-// have ended, or have an earlier deadline than the request had. It ignores errors, because the
-// request has succeeded.
+// reportCancellations prints what became of the first 10 tasks of a graceful cancellation. The
+// request's results do not show that: a task may have ended at once, or may keep the earlier
+// deadline of a previous request. Errors are ignored, because the cancellation has succeeded.
 func reportCancellations(ctx context.Context, c *cli.Connection, w io.Writer, ids []string) {
 	for _, id := range ids[:min(len(ids), 10)] {
 		resp, _ := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})

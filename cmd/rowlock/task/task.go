@@ -20,6 +20,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the 'rowlock task' command and its subcommands get, list, explain, move and
+// reschedule.
+//
+// The servers keep tasks in two groups, which are listed separately. A task is finished once it is
+// completed or cancelled, and then stays in its queue's history until the retention period ends.
+// Every other task is live, including a dead letter.
+
 // Command returns the 'rowlock task' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -88,13 +95,18 @@ func getCommand(p *cli.Program) *cobra.Command {
 
 func printTask(p *cli.Program, out *cli.Output, t *rowlockv1.Task) error {
 	task := render.NewTask(t)
-	if !out.People() { // the table has its own notes
+
+	// The table says by itself when a value is encrypted or stored elsewhere. The other formats have
+	// no place for that, so the note goes to stderr.
+	if !out.People() {
 		noteUnreadable(p, t)
 	}
 	return out.Print(task, func(table *render.Table) { task.Table(table, p.Now()) })
 }
 
-// noteUnreadable explains why a task's payload or result is printed as it is stored.
+// noteUnreadable explains on stderr why a task's payload or result is not printed in readable form:
+// either the task holds only a reference to a value that is stored elsewhere, or the value is still
+// encrypted.
 func noteUnreadable(p *cli.Program, task *rowlockv1.Task) {
 	keyID := ""
 	note := func(what string, data []byte) {
@@ -182,7 +194,8 @@ exits with code 5. --all searches to the end.`,
 			request.Stale = page.Stale
 			warnOfDroppedResults(ctx, p, c, request)
 			page.Empty = func() string { return noTasks(ctx, c, request) }
-			// Retention concerns only finished tasks, and the default states are live.
+			// A search may find nothing because the matching tasks have left the history. That can happen
+			// only to finished tasks, which are never listed without --state.
 			if len(request.GetStates()) > 0 && request.GetWhere() != "" {
 				page.AfterEmpty = func() { noteRetention(ctx, p, c, request) }
 			}
@@ -192,8 +205,9 @@ exits with code 5. --all searches to the end.`,
 	return cmd
 }
 
-// warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. It ignores
-// errors, because the list is still useful without the warning.
+// warnOfDroppedResults warns if req lists the finished tasks of a batch, and some of those tasks
+// have already left the history. It ignores errors, because the list is still useful without the
+// warning.
 func warnOfDroppedResults(
 	ctx context.Context, p *cli.Program, c *cli.Connection, req *rowlockv1.ListTasksRequest,
 ) {
@@ -236,10 +250,11 @@ func noTasks(ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksReq
 // noTasksMessage is the default message for an empty list.
 const noTasksMessage = "No tasks."
 
-// noLiveTasks returns the message for an empty list of live tasks. It refers to the completed tasks
-// if there are any.
+// noLiveTasks returns the message for an empty list of live tasks in a queue, or in all queues if
+// queue is "". If tasks have completed there and the history is not empty, the message says how to
+// list them.
 func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
-	var completed, kept uint64
+	var completed, inHistory uint64
 	for cursor := ""; ; {
 		req := &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor}
 		resp, err := c.QueueAPI.ListQueues(ctx, req)
@@ -249,7 +264,7 @@ func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 		for _, q := range resp.GetQueues() {
 			if queue == "" || q.GetName() == queue {
 				completed += q.GetCompletedTotal()
-				kept += q.GetHistoryTasks()
+				inHistory += q.GetHistoryTasks()
 			}
 		}
 		cursor = resp.GetNextCursor()
@@ -258,15 +273,15 @@ func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 		}
 	}
 
-	if completed == 0 || kept == 0 {
+	if completed == 0 || inHistory == 0 {
 		return noTasksMessage
 	}
-	where := ""
+	queueFlag := ""
 	if queue != "" {
-		where = " --queue " + queue
+		queueFlag = " --queue " + queue
 	}
 	return fmt.Sprintf("No live tasks; %d completed: see 'rowlock task list --state completed%s'.",
-		completed, where)
+		completed, queueFlag)
 }
 
 func explainCommand(p *cli.Program) *cobra.Command {
@@ -381,6 +396,10 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 		}
 		if flags.Changed("delay") {
 			request.DelaySeconds = max(*delay, 0).Seconds()
+
+			// In the request, a delay of zero is the same as an omitted one, so together with --priority
+			// it would leave the run time unchanged. To run the task at once, send the current time
+			// instead.
 			if *delay <= 0 {
 				request.RunAt = timestamppb.New(p.Now())
 			}
@@ -430,7 +449,9 @@ func listTasks(
 		request.Limit = limit
 		request.Cursor = cursor
 
-		// Payloads can be large, so a table reads them only for a page with crontab commands.
+		// Payloads can be large, and the table needs them only to show the commands of imported cron
+		// jobs. For a table, a page is therefore fetched without payloads, and fetched again with them
+		// if it has such a task.
 		request.OmitPayload = out.People()
 		resp, err := c.TaskAPI.ListTasks(ctx, request)
 		if out.People() && slices.ContainsFunc(resp.GetTasks(), isCommand) {

@@ -11,11 +11,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// keyFlags name a task by its unique key instead of its ID.
+// keyFlags name a task by its queue and unique key instead of its ID. The task that currently has
+// the key is called the key's holder.
 type keyFlags struct{ queue, uniqueKey string }
 
-// addKeyFlags adds the flags to a command that otherwise takes task IDs: at least one, and no more
-// than most.
+// addKeyFlags adds --queue and --unique-key to a command that otherwise takes task IDs, and sets
+// the command's argument check. With the flags, the command takes no arguments. Without them, it
+// takes at least one ID, and the parameter most is the maximum.
 func addKeyFlags(cmd *cobra.Command, most int) *keyFlags {
 	key := &keyFlags{}
 	cmd.Flags().StringVar(&key.queue, "queue", "", "queue of the task, with --unique-key")
@@ -29,11 +31,12 @@ func addKeyFlags(cmd *cobra.Command, most int) *keyFlags {
 	return key
 }
 
+// addKey registers only --unique-key. A command that has its own --queue flag calls it directly.
 func (k *keyFlags) addKey(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&k.uniqueKey, "unique-key", "", "unique key of the task, instead of its ID")
 }
 
-// check validates a command line that has one of the flags.
+// check validates a command line that has --queue or --unique-key. It must have both, and no task ID.
 func (k *keyFlags) check(args []string) error {
 	switch {
 	case len(args) > 0:
@@ -61,7 +64,8 @@ func (k *keyFlags) ids(p *cli.Program, args []string) ([]string, error) {
 	return p.TaskIDs(args)
 }
 
-// requireSupport returns an error if the task is named by its key and a server may not support that.
+// requireSupport returns an error if the task is named by its key, and the cluster's feature level
+// is too low to guarantee that every server can look up a key.
 func (k *keyFlags) requireSupport(ctx context.Context, c *cli.Connection) error {
 	if k.uniqueKey == "" {
 		return nil
@@ -99,7 +103,9 @@ func (k *keyFlags) cancel(
 		return err
 	}
 
-	// The request has been sent. Replaying its results prints them in the same form as for task IDs.
+	// bulk.run prints results in the form that users know from cancelling by ID, but it expects to
+	// send the request itself. The request has already been sent, so give it a function that only
+	// returns the results.
 	replay := func(context.Context, []string, string) ([]*rowlockv1.TaskResult, error) {
 		return resp.GetResults(), nil
 	}
