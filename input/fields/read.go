@@ -16,12 +16,20 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// This file decodes JSON into a message by walking the text along with the message's descriptor.
-// Read checks the syntax of the whole text first, so the functions below it take valid JSON without
-// surrounding spaces, and tell the type of a value by its first byte. json.go splits such text into
-// members and elements.
+// This file decodes JSON into a protobuf message by walking the text along with the message's
+// descriptor. Read checks the syntax of the whole text first, so the functions below it take valid
+// JSON without surrounding spaces, and tell the type of a value by its first byte. json.go splits
+// such text into members and elements.
 //
-// An error starts at the invalid value. Each enclosing level adds its part of the path with
+// A member is a name and a value in a JSON object, and a field is its counterpart in the message. A
+// format is a kind of JSON document, such as a line of a task file, and may have its own names for
+// some fields (Reader.Names).
+//
+// The API stores payloads and results as bytes. So that users need not encode JSON as base64, such
+// a field has a companion such as payload_json. The companion's JSON text is not decoded, but
+// copied verbatim into the bytes field.
+//
+// An error is created at the invalid value. Each enclosing level adds its part of the path with
 // prefixField, so no path is built for valid input.
 
 // Error describes an invalid field.
@@ -105,11 +113,11 @@ func (r Reader) unknown(descriptors protoreflect.FieldDescriptors, name string) 
 		known = append(known, string(descriptors.Get(i).Name()))
 	}
 
-	// List each of the format's own names after the API's name that it stands for.
-	for _, own := range slices.Sorted(maps.Keys(r.Names)) {
-		at := slices.Index(known, r.Names[own])
-		if at >= 0 && !slices.Contains(known, own) {
-			known = slices.Insert(known, at+1, own)
+	// Add the names that only this format has, each after the API's name for the same field.
+	for _, formatName := range slices.Sorted(maps.Keys(r.Names)) {
+		at := slices.Index(known, r.Names[formatName])
+		if at >= 0 && !slices.Contains(known, formatName) {
+			known = slices.Insert(known, at+1, formatName)
 		}
 	}
 
@@ -140,8 +148,9 @@ type Reader struct {
 	// Names maps the format's field names to the API's, where they differ.
 	Names map[string]string
 
-	// Short maps message names to a string field. A JSON string can be given instead of such a
-	// message, and sets that field.
+	// Short gives some message types a short form. It maps the name of a type to one of its string
+	// fields. The text may then have a JSON string in place of an object of that type, and the string
+	// sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
 
 	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does
@@ -154,18 +163,20 @@ type Reader struct {
 	// IgnoreOnlyEmpty limits Ignore to the fields whose value is null or "".
 	IgnoreOnlyEmpty bool
 
-	// OnZero, if set, is called for each field that the text sets to its default value, and that m
-	// therefore reports as unset.
+	// OnZero, if set, is called for each field that the text explicitly sets to its zero value. The
+	// message m reports such a field as unset, so the caller could not otherwise tell it from an
+	// omitted field.
 	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
 
-	limit Limit // may be nil
+	limit Limit // set by ReadLimited; nil means no limit
 }
 
 // A Limit is called before a message, a list element or a map entry is allocated, with the length
 // that its field is about to have. An error stops the reading.
 type Limit func(field protoreflect.FieldDescriptor, length int) error
 
-// ReadLimited is Read for untrusted input.
+// ReadLimited is like Read, but calls limit before it allocates a message, a list element or a map
+// entry. Use it for untrusted input.
 func (r Reader) ReadLimited(text []byte, m proto.Message, limit Limit) error {
 	r.limit = limit
 	return r.Read(text, m)
@@ -179,7 +190,8 @@ func (r Reader) allow(field protoreflect.FieldDescriptor, length int) error {
 	return r.limit(field, length)
 }
 
-// maxWord limits names, numbers and times. Their parsers and error messages copy them many times.
+// maxWord is the maximum length in bytes of a name, a number or a time. Parsers and error messages
+// copy such values many times, so a huge one would waste memory.
 const maxWord = 4 << 10
 
 var errLongWord = fmt.Errorf("longer than %d bytes", maxWord)
@@ -219,8 +231,8 @@ func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 func (r Reader) find(
 	descriptors protoreflect.FieldDescriptors, name string,
 ) protoreflect.FieldDescriptor {
-	if own := protoreflect.Name(r.Names[name]); own != "" && descriptors.ByName(own) != nil {
-		return descriptors.ByName(own)
+	if apiName := protoreflect.Name(r.Names[name]); apiName != "" && descriptors.ByName(apiName) != nil {
+		return descriptors.ByName(apiName)
 	}
 	if field := descriptors.ByName(protoreflect.Name(name)); field != nil {
 		return field
@@ -308,10 +320,10 @@ func (r Reader) object(object []byte, message protoreflect.Message) error {
 	}
 
 	descriptors := message.Descriptor().Fields()
-	seen := make([]protoreflect.FieldNumber, 0, 16)       // on the stack
-	verbatim := map[protoreflect.FieldDescriptor][]byte{} // raw JSON of payloads and results
+	seen := make([]protoreflect.FieldNumber, 0, 16)       // the constant capacity keeps it on the stack
+	verbatim := map[protoreflect.FieldDescriptor][]byte{} // JSON text by destination field
 	ignore := r.Ignore
-	r.Ignore = nil // it does not apply to nested objects
+	r.Ignore = nil // r is a copy, so this affects only the nested objects
 
 	err := members(object, func(name string, raw []byte) error {
 		field := r.find(descriptors, name)
@@ -338,8 +350,8 @@ func (r Reader) object(object []byte, message protoreflect.Message) error {
 		return err
 	}
 
-	// The verbatim values come last, so that setVerbatim sees a conflicting member wherever it is in
-	// the object.
+	// Members such as payload_json are stored last. setVerbatim rejects one if its bytes field is
+	// also given directly, and that other member may come later in the object.
 	for field, raw := range verbatim {
 		if err := r.setVerbatim(message, field, raw); err != nil {
 			return err
@@ -355,6 +367,8 @@ func (r Reader) member(
 	if isNull(raw) {
 		return nil // null is the same as an omitted field
 	}
+
+	// A synthetic oneof is only how protobuf represents an optional field, so it excludes nothing.
 	if oneof := field.ContainingOneof(); oneof != nil && !oneof.IsSynthetic() {
 		if other := message.WhichOneof(oneof); other != nil {
 			return fmt.Errorf("%s and %s are mutually exclusive", other.Name(), name)
@@ -370,32 +384,37 @@ func (r Reader) member(
 	return nil
 }
 
-// setVerbatim stores JSON in a bytes field. null is the JSON value only if no alternative is set.
-// Otherwise it means that the JSON is unset.
+// setVerbatim copies raw, the JSON text of a member such as payload_json, into the corresponding
+// bytes field. It returns an error if the object has already set that field directly, or has set
+// another field of the same oneof.
+//
+// A JSON null has two meanings. On its own, it is a value like any other, and the field gets the
+// four bytes "null". If one of those other fields is set, null means that the member is omitted, so
+// there is no conflict.
 func (r Reader) setVerbatim(
 	message protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte,
 ) error {
-	var other protoreflect.FieldDescriptor // the alternative that is already set
+	var alreadySet protoreflect.FieldDescriptor // the conflicting field, if any
 	if message.Has(field) {
-		other = field
+		alreadySet = field
 	} else if oneof := field.ContainingOneof(); oneof != nil {
-		other = message.WhichOneof(oneof)
+		alreadySet = message.WhichOneof(oneof)
 	}
 
 	switch {
-	case other == nil:
+	case alreadySet == nil:
 		message.Set(field, protoreflect.ValueOfBytes(slices.Clone(raw)))
 	case isNull(raw):
-		// The alternative stays.
-	case other == field:
+		// The member counts as omitted, and the field that is already set keeps its value.
+	case alreadySet == field:
 		return r.conflictError(string(field.Name()))
 	default:
-		return fmt.Errorf("%s and %s are mutually exclusive", other.Name(), field.Name()+jsonSuffix)
+		return fmt.Errorf("%s and %s are mutually exclusive", alreadySet.Name(), field.Name()+jsonSuffix)
 	}
 	return nil
 }
 
-// isEmptyList reports whether a value is a [] that stands for an empty object; see EmptyLists.
+// isEmptyList reports whether raw is [] and the reader accepts that in place of an empty object.
 func (r Reader) isEmptyList(raw []byte) bool {
 	return r.EmptyLists && raw[0] == '[' && trimSpace(raw[1:])[0] == ']'
 }
@@ -418,9 +437,9 @@ func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 // format's field names.
 func (r Reader) conflictError(field string) error {
 	names := []string{field, field + jsonSuffix}
-	for own, name := range r.Names {
-		if i := slices.Index(names, name); i >= 0 {
-			names[i] = own
+	for formatName, apiName := range r.Names {
+		if i := slices.Index(names, apiName); i >= 0 {
+			names[i] = formatName
 		}
 	}
 	slices.Sort(names)
@@ -671,7 +690,8 @@ func enum(values protoreflect.EnumValueDescriptors, text string) (none protorefl
 		return protoreflect.ValueOfEnum(values.ByName(protoreflect.Name(name)).Number()), nil
 	}
 
-	// Do not suggest the zero value.
+	// A first value with such a name only means that the field is not set, so the error does not
+	// offer it as a choice.
 	if strings.HasSuffix(names[0], "unspecified") || strings.HasSuffix(names[0], "default") {
 		names = names[1:]
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// This file splits text into records and cells, and knows nothing about headers. detect.go scans a
-// sample with each candidate delimiter, and Reader (table.go) scans the file with the one that fits
-// best.
+// This file splits CSV or TSV text into records and cells, and knows nothing about headers.
+// detect.go scans a sample with each candidate delimiter, and Reader (table.go) scans the file with
+// the one that fits best.
 //
 // The syntax is that of RFC 4180, with these additions:
 //
@@ -21,12 +21,13 @@ import (
 //   - Spaces around a quoted value are dropped.
 //   - If scanner.padded is set, the spaces after a delimiter are dropped too.
 
-// record is a row before it is matched to the header.
+// record is one row of the text, before its cells are matched to the header's columns. It spans
+// several lines if a quoted value contains a line end.
 type record struct {
-	line       int // the line on which it starts, from 1
+	line       int // the line on which the record starts, from 1
 	cells      []string
-	afterEmpty bool // an empty row precedes it
-	padded     bool // it has a delimiter, and a space follows every one, as in "name, email"
+	afterEmpty bool // an empty row precedes the record
+	padded     bool // there are several cells, and a space follows each delimiter: "a, b"
 }
 
 // extent is the number of cells up to the last one that is not blank. It is 0 for an empty row.
@@ -51,13 +52,17 @@ func (r record) checkText() error {
 
 // scanner splits text into records.
 //
-// It does not use encoding/csv, which has no CR line ends or size limit, and changes CRLF inside
-// values. That package also accepts the quote in 5" disk only in a mode that lets an unclosed quote
-// consume the following rows.
+// It does not use encoding/csv, for three reasons. That package supports neither CR as a line end
+// nor a limit on the size of a row. It changes CRLF to LF inside values. And it accepts a quote in
+// unquoted text, as in 5" disk, only in a mode that lets an unclosed quote consume the following
+// rows.
 type scanner struct {
 	in        *bufio.Reader
 	delimiter byte
-	padded    bool // whether to drop the spaces after a delimiter; Reader copies it from the header
+
+	// padded drops the spaces after each delimiter. Reader sets it if the header has a space after
+	// every delimiter, as in "name, email".
+	padded bool
 
 	line int    // the line of the next byte, from 1
 	size int    // the bytes read for the current record, which MaxRowBytes limits
@@ -68,7 +73,8 @@ func newScanner(in *bufio.Reader, delimiter byte) *scanner {
 	return &scanner{in: in, delimiter: delimiter, line: 1}
 }
 
-// skipTo discards the text before a line, ignoring any quotes in it. It stops early if a read fails.
+// skipTo discards all text before the line with the given number. Quotes in that text have no
+// special meaning. It stops early if a read fails.
 func (s *scanner) skipTo(line int) {
 	for s.line < line {
 		s.size = 0 // MaxRowBytes does not apply to skipped text
@@ -132,7 +138,9 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 
 	for {
 		c, err := s.read()
-		if err != nil { // checked first, because errors.Is is too slow for every byte
+
+		// This loop runs for every byte, so the cheap comparison with nil guards the slower errors.Is.
+		if err != nil {
 			if errors.Is(err, io.EOF) {
 				return false, nil // the last line needs no line end
 			}
