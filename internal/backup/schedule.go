@@ -17,10 +17,19 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// The leader goes through one cycle in each interval: it saves a full backup, restores it as a
-// test, replays the archived log up to it, and then prunes old backups (see due). Nothing is pruned
-// until both verifications have finished. The fields of Schedule that track this cycle belong to
-// the goroutine of Run; other goroutines see its progress through the metrics.
+// The leader goes through one cycle in each interval (Schedule.due):
+//
+//  1. It saves a full backup.
+//  2. It verifies the backup by restoring it as a test.
+//  3. It verifies the archived log by replaying it from the previous backup to the new one.
+//  4. It prunes, which removes the old backups and logs that the policy does not keep.
+//
+// Nothing is pruned until both verifications have finished, so that old backups are not removed in
+// favor of one that cannot be restored. A backup is called good if it can be opened and the members
+// agreed on the state in it (Entry.Good). A good backup may still be unverified.
+//
+// The fields of Schedule that track the cycle belong to the goroutine of Run. Other goroutines see
+// its progress through the metrics.
 
 const (
 	// pollInterval is how often the schedule checks whether this member is the leader and whether a
@@ -37,7 +46,7 @@ const (
 // due from the contents of the destination, so a leader change neither repeats nor skips a backup.
 type Schedule struct {
 	Source    Source
-	To        bucket.Bucket
+	To        bucket.Bucket // the destination
 	ClusterID func() string
 
 	// SameHistory returns raftfsm.ErrOtherHistory if the destination belongs to a different history
@@ -45,19 +54,21 @@ type Schedule struct {
 	// writes and removes nothing there. It may be nil, which skips the check.
 	SameHistory func(ctx context.Context, b bucket.Bucket, keys archive.Keys) error
 
-	// Admit is like raftfsm.ArchiveConfig.Admit. It may be nil.
+	// Admit returns an error if this member's keys are too weak for the destination. If record is
+	// set, it also records the keys there. It may be nil, which admits all keys.
 	Admit func(ctx context.Context, cluster string, record bool) error
 
 	// Leads reports whether this member is the leader and the cluster is not suspended.
 	Leads func() bool
 
-	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may
-	// be nil.
+	// Unused reports whether the cluster has nothing to back up yet. An unused cluster does not write
+	// to a destination that has only other clusters' backups: it was probably started to restore one
+	// of them, and its own empty backup would become the newest there. Unused may be nil.
 	Unused func() bool
 
-	Every   time.Duration
-	Policy  Policy // the zero value disables pruning
-	Archive archive.Options
+	Every   time.Duration   // the interval between backups
+	Policy  Policy          // which backups to keep; the zero value disables pruning
+	Archive archive.Options // how new backups are encrypted and signed
 
 	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies
 	// only that an encrypted backup was stored intact.
@@ -68,15 +79,17 @@ type Schedule struct {
 	// verified after each backup. LogEncrypted is set if the servers encrypt it.
 	Log, LogEncrypted bool
 
-	// LogStarting reports whether the archiver has yet to find or save the full backup from which its
-	// log starts. The schedule waits for that, because an earlier backup would be followed by a gap.
-	// It may be nil.
+	// LogStarting reports whether the log archiver has yet to find or save the full backup from which
+	// the archived log starts. The schedule waits for that. A backup taken earlier could not be
+	// rolled forward, because the entries right after it would be missing from the archive.
+	// LogStarting may be nil.
 	LogStarting func() bool
 
 	// Pace throttles test restores and test replays. It may be nil.
 	Pace *disk.Pacer
 
-	// Failures passes the current failure on to the next leader. It may be nil.
+	// Failures stores the schedule's current failure in the cluster, so that the next leader can
+	// still report it. It may be nil.
 	Failures FailureStore
 
 	Now    func() time.Time
@@ -85,14 +98,21 @@ type Schedule struct {
 	metrics *metrics
 	holdoff logarchive.Holdoff
 
-	// The listing of the destination.
-	listed    bool      // the destination has been listed during this leadership
-	listedAt  time.Time // when it was last listed
-	awaitsLog bool      // the log was starting, so the listing may lack the archiver's backup
+	// listed is set once this member has listed the destination since it became the leader.
+	listed bool
+	// listedAt is when the destination was last listed.
+	listedAt time.Time
+	// awaitsLog is set if LogStarting returned true at the previous poll. The archiver may save a
+	// backup after the listing, so the destination is listed again when the log has started.
+	awaitsLog bool
 
-	// The progress of the cycle.
-	last       time.Time        // when the newest good backup was taken; zero if it has other keys
-	failed     time.Time        // when the last attempt failed; zero if it succeeded
+	// last is when the newest good backup was taken. The zero time makes a backup due at once: there
+	// is no good backup, or the newest failed verification or was written with other keys.
+	last time.Time
+	// failed is when the last attempt failed. It is zero if that attempt succeeded.
+	failed time.Time
+
+	// The remaining work of the current cycle.
 	unverified *Entry           // the newest good backup, if it still needs verification
 	saved      archive.Manifest // the manifest of the last backup that this member verified
 	logDue     bool             // the log up to that backup still needs verification
@@ -133,6 +153,8 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 
+	// A new leader has not listed the destination yet. Until it has, its metrics report the time of
+	// the last backup as the previous leader knew it.
 	if !s.listed {
 		last := s.Status().Last
 		s.metrics.set(func() { s.metrics.inherited = last })
@@ -145,12 +167,16 @@ func (s *Schedule) step(ctx context.Context) {
 
 	ctx, stop := s.whileLeading(ctx)
 	defer stop()
+
+	// Do nothing while this cluster is empty and the destination has only other clusters' backups.
 	unused := s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger)
 	s.metrics.set(func() { s.metrics.unused = unused })
 	if unused {
 		return
 	}
 
+	// The destination is listed even while the log archive is starting, so that the metrics are
+	// current. Only the cycle waits for the archiver.
 	starting := s.LogStarting != nil && s.LogStarting()
 	if s.needsRefresh(now, starting) {
 		if err := s.refresh(ctx); err != nil {
@@ -186,15 +212,15 @@ func (s *Schedule) forgetLeadership() {
 	})
 }
 
-// backingOff reports whether it is too early to retry after a failure. A clock that was set back to
-// before the failure ends the wait.
+// backingOff reports whether it is too early to retry after a failure. If the clock has been set
+// back to before the failure, it returns false, so that the wait does not grow by the difference.
 func (s *Schedule) backingOff(now time.Time) bool {
 	waited := now.Sub(s.failed)
 	return !s.failed.IsZero() && waited >= 0 && waited < min(retryAfter, s.Every)
 }
 
-// needsRefresh reports whether the destination must be listed, for the first time in this
-// leadership or again.
+// needsRefresh reports whether the destination must be listed: this leader has not listed it yet,
+// the listing is outdated, or the log archiver has just started and may have saved a backup.
 func (s *Schedule) needsRefresh(now time.Time, logStarting bool) bool {
 	age := now.Sub(s.listedAt)
 	outdated := age < 0 || age >= refreshInterval
@@ -219,7 +245,9 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 
 	if entry := s.unverified; entry != nil {
 		if err := s.verifyBackup(ctx, entry.Name, entry.Manifest); err != nil {
-			// Take another backup if this one is unusable, unless the error would affect that too.
+			// The backup may be damaged, so clear s.last to make the next attempt save a new one. That
+			// would not help if the destination denies the request or does not let the object be read,
+			// because a new backup would fail in the same way.
 			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) {
 				s.last = time.Time{}
 			}
@@ -232,12 +260,16 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 		s.pruneDue = !s.Policy.IsZero()
 	}
 
+	// The archiver may not have reached the new backup yet. verifyLog then reports that it is not
+	// done, and a later poll tries again.
 	if s.logDue && !now.Before(s.logNext) {
 		done, err := s.verifyLog(ctx)
 		s.logDue = !done
 		s.logNext = s.nextLogCheck(now)
 		if err != nil {
-			s.pruneDue = s.pruneDue && !done // a log that cannot be restored cancels pruning
+			// An error with done set is final: the log cannot be restored, so this cycle must keep the
+			// old backups. After any other error, pruning waits for the retry.
+			s.pruneDue = s.pruneDue && !done
 			return stepVerifyLog, err
 		}
 		if done {
@@ -303,21 +335,24 @@ func (s *Schedule) fail(ctx context.Context, step string, err error) {
 	s.Logger.Error("the scheduled backup failed; retrying", attrs...)
 }
 
-// checkHistory returns an error unless the destination belongs to this cluster's history and admits
-// this member's keys.
+// checkHistory must succeed before the schedule lists, writes or removes backups. It returns an
+// error if the destination belongs to a different history with the same cluster ID, or if this
+// member's keys are too weak for the destination.
 func (s *Schedule) checkHistory(ctx context.Context) error {
 	if s.SameHistory == nil {
 		return nil
 	}
 	err := s.SameHistory(ctx, s.To, s.Keys)
 	s.metrics.set(func() { s.metrics.foreign = errors.Is(err, raftfsm.ErrOtherHistory) })
-	if s.metrics.foreign { // the backups there are not this cluster's
+
+	// The backups at the destination are not this cluster's, so forget what was learned from them.
+	if s.metrics.foreign {
 		s.listed = false
 		s.record(nil)
 	}
 
 	if err == nil && s.Admit != nil {
-		return s.Admit(ctx, s.ClusterID(), true)
+		return s.Admit(ctx, s.ClusterID(), true /* record */)
 	}
 	return err
 }
@@ -343,8 +378,9 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	return nil
 }
 
-// warnOfUnreadable logs the newest archives that cannot be read or verified. There can be thousands
-// in cold storage.
+// warnOfUnreadable logs up to 10 archives that cannot be read or verified, newest first. The limit
+// keeps the log short, because thousands of archives can be unreadable once they have moved to cold
+// storage.
 func (s *Schedule) warnOfUnreadable(list []Entry) {
 	left := 10
 	for i := len(list) - 1; i >= 0 && left > 0; i-- {
@@ -356,7 +392,9 @@ func (s *Schedule) warnOfUnreadable(list []Entry) {
 	}
 }
 
-// recordLog updates the metrics with the time up to which the newest timeline's log has been verified.
+// recordLog updates the metrics with the time up to which the archived log has been verified. Each
+// restore of the cluster starts a new timeline with its own log, and only the newest timeline
+// counts.
 func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
 	timeline := ""
 	for i := range list {
@@ -376,13 +414,15 @@ func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
 	return s.recordWindow(ctx)
 }
 
-// recordWindow updates the metrics with the start of the continuous recovery window.
+// recordWindow updates the metrics with the start of the recovery window, which is the period in
+// which the backups and the archived log can restore the cluster to any point in time.
 func (s *Schedule) recordWindow(ctx context.Context) error {
 	if !s.Log {
 		return nil
 	}
 	spans, err := logarchive.Spans(ctx, s.To, s.ClusterID(), s.Keys)
-	// The window is unknown, but a foreign file must not stop the backups.
+	// A file without a valid signature leaves the window unknown. The window is only a metric, so
+	// such a file must not stop the backups.
 	if errors.Is(err, archive.ErrSignature) {
 		err = nil
 	}
@@ -392,8 +432,9 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 	return err
 }
 
-// record updates the schedule's state and metrics from the newest good and the newest verified
-// backup in list. If the newest has other keys than this member's, a backup is due at once.
+// record updates the schedule's state and metrics from the newest good backup and the newest
+// verified backup in list. If the newest good backup was encrypted or signed with keys other than
+// those in s.Archive, it does not count as the last backup, so a new one is due at once.
 func (s *Schedule) record(list []Entry) {
 	var good, verified *Entry
 	unverifiable := 0
@@ -443,6 +484,9 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// The backup was stored, but it is not good: the members did not confirm that they agree on its
+	// state.
 	if saved.Reason != "" {
 		return fmt.Errorf("%w: %s; %s is marked accordingly", ErrNotAgreed, saved.Reason, saved.Name)
 	}

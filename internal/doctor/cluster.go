@@ -19,15 +19,18 @@ import (
 )
 
 // This file checks the cluster as a whole, after the members at the given addresses have been
-// examined (member.go). If a member knows a leader, findMembers takes the leader's member list and
-// examines the rest. Otherwise, diagnoseNoLeader looks for the cause. compare then checks that the
-// members agree with each other.
+// examined (member.go). To examine a member is to check its API port and, if it responds, to add it
+// to d.members.
+//
+// If a member knows a leader, findMembers takes the leader's member list and examines the rest.
+// Otherwise, diagnoseNoLeader looks for the cause. compare then checks that the members agree with
+// each other.
 
 // findMembers fetches the member list from the leader, and examines the members that are not in
 // d.Addrs.
 func (d *Doctor) findMembers(ctx context.Context) {
 	if len(d.members) == 0 {
-		if !d.explained {
+		if !d.explained { // no earlier finding says why
 			d.add(Bad, "group", "members",
 				"start a server, or set --addr or ROWLOCK_ADDR",
 				"no member responds")
@@ -35,14 +38,15 @@ func (d *Doctor) findMembers(ctx context.Context) {
 		return
 	}
 
-	led := d.ledMember()
-	if led == nil {
+	contact := d.ledMember()
+	if contact == nil {
 		d.diagnoseNoLeader(ctx)
 		return
 	}
-	list, err := d.listSettled(ctx, led.addr)
+	list, err := d.listSettled(ctx, contact.addr)
 	if refused, ok := errors.AsType[*requestError](err); ok && refused.denied {
-		// This is typical in a worker's pod.
+		// The token may not list members, which is typical when the doctor runs in a worker's pod. That
+		// says nothing about the cluster's health.
 		d.add(Unknown, "group", "members",
 			"retry with a viewer token: --token-file",
 			"this token cannot list the members: %s", err)
@@ -68,6 +72,8 @@ func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.Member
 	raftAddr := listed.GetMember().GetAddress()
 	examined := d.memberByID(id)
 
+	// The member's API address may have a wildcard host such as 0.0.0.0, which cannot be dialed.
+	// withPort then takes the host from another address of the same member.
 	reached := raftAddr
 	if examined != nil {
 		reached = examined.addr
@@ -82,7 +88,7 @@ func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.Member
 	}
 
 	switch {
-	case listed.GetHealthy():
+	case listed.GetHealthy(): // nothing to report
 	case examined != nil && examined.mayBeSecondCluster(): // examineMember has reported the cause
 	case examined == nil && !listed.GetReachable():
 		silent := time.Duration(listed.GetSilentSeconds() * float64(time.Second))
@@ -165,8 +171,9 @@ func (d *Doctor) memberByID(id string) *member {
 	return d.findMember(func(m *member) bool { return m.status.GetNodeId() == id })
 }
 
-// ledMember returns a member that knows a leader, or nil. A server that may have started a second
-// cluster is the last choice.
+// ledMember returns a responding member that knows a leader, or nil. It prefers a member that does
+// not suspect itself of having started a second cluster, because such a server may know only the
+// leader of that second cluster.
 func (d *Doctor) ledMember() *member {
 	led := func(m *member) bool { return m.status.GetLeaderId() != "" }
 	original := func(m *member) bool { return led(m) && !m.mayBeSecondCluster() }
@@ -184,7 +191,10 @@ func (d *Doctor) compare() {
 	for _, m := range d.members {
 		clusters = append(clusters, m.status.GetClusterId())
 		versions = append(versions, m.status.GetVersion())
-		if !m.wasRemoved() && !m.mayBeSecondCluster() { // neither knows the cluster's leader
+
+		// A removed member and a server of a second cluster do not follow this cluster's leader, so
+		// their answers would look like a disagreement.
+		if !m.wasRemoved() && !m.mayBeSecondCluster() {
 			leaders = append(leaders, m.status.GetLeaderId())
 		}
 	}
@@ -196,7 +206,8 @@ func (d *Doctor) compare() {
 	}
 
 	switch all := distinct(leaders); {
-	case len(all) == 0, len(all) == 1 && all[0] == "": // diagnoseNoLeader has already reported this.
+	case len(all) == 0, len(all) == 1 && all[0] == "":
+		// No member knows a leader, which diagnoseNoLeader has already reported.
 	case len(all) > 1:
 		all[0] = cmp.Or(all[0], "nobody") // The empty ID sorts first.
 		d.add(Warning, "group", "leader",
@@ -217,8 +228,8 @@ func (d *Doctor) compare() {
 	d.checkClockSpread()
 }
 
-// checkSuspended reports a cluster that has not been resumed after a restore, according to the
-// member with the newest state.
+// checkSuspended reports a cluster that has not been resumed after a restore. It goes by the member
+// that has applied the most log entries, because a lagging member may not know of the resume yet.
 func (d *Doctor) checkSuspended() {
 	newest := slices.MaxFunc(d.members, func(a, b *member) int {
 		return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex())
@@ -288,16 +299,19 @@ func distinct(list []string) []string {
 	return slices.Compact(list)
 }
 
-// voterSurvey classifies the voters that the responding members know. The lists hold node IDs, and
-// moved adds the recorded Raft address to each.
+// voterSurvey classifies the voters of a cluster without a leader. A voter responds if its API has
+// answered the doctor. It is reachable if its Raft port accepts connections at the address that the
+// cluster has recorded. With ClientOnly, Raft ports are not checked, and a voter that responds
+// counts as reachable.
 type voterSurvey struct {
-	total     int
-	reachable int // voters that can be reached, including the unchecked ones
+	total     int // the number of voters that the responding members know
+	reachable int // the number of reachable voters, including those in unchecked
 
-	unchecked []string // the Raft port is open, but the API has not responded
-	empty     []string // responds, but its data directory is not the recorded voter's
-	moved     []string // responds, but not at its recorded Raft address
-	gone      []string // does not respond
+	// The lists hold node IDs. In moved, each ID is followed by the recorded Raft address.
+	unchecked []string // reachable, but not responding, so their data may or may not be intact
+	empty     []string // responding, but with a new data directory, so they cannot vote
+	moved     []string // responding, but not reachable
+	gone      []string // neither responding nor reachable
 }
 
 // surveyVoters collects the voters that the responding members know, and checks which of them are
@@ -317,7 +331,8 @@ func (d *Doctor) surveyVoters(ctx context.Context) voterSurvey {
 		examined := d.memberByID(id)
 		responds := examined != nil
 
-		// Each data directory has its own server ID.
+		// Each data directory has its own server ID. A different ID under the same node ID means that
+		// the server has lost the voter's data, and has started with a new directory.
 		if responds && examined.status.GetSelf().GetServerId() != voters[id].GetServerId() {
 			survey.empty = append(survey.empty, id)
 			continue
@@ -348,8 +363,12 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	d.explained = true
 	voters := d.surveyVoters(ctx)
 	quorum := voters.total/2 + 1
+
+	// The intact voters are those that are reachable and known to have their data.
 	intact := voters.reachable - len(voters.unchecked)
 
+	// Only the first matching cause is reported. An election in progress is assumed last, when a
+	// quorum of voters is intact.
 	switch {
 	case voters.total == 0:
 		d.add(Bad, "group", "leader",

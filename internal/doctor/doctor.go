@@ -31,7 +31,8 @@ type Doctor struct {
 	// Credentials are sent with each request. They may be nil.
 	Credentials credentials.PerRPCCredentials
 
-	// Dial, if set, replaces the system's network for the checks of ClientOnly, without TLS.
+	// Dial, if set, opens the connections to the API in place of the system's network. It is meant
+	// for use with ClientOnly and without TLS.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
 	// Own is the version of this program.
@@ -63,17 +64,19 @@ type Doctor struct {
 	resolved map[string]bool          // host names that were resolved
 	examined map[string]bool          // API addresses that were examined
 	members  []*member                // members that responded
-	refusing []string                 // API addresses that refused the token
+	refusing []string                 // API addresses whose members refused the doctor's token
 	listing  []*rowlockv1.MemberState // the leader's member list
 
 	backupHealth *rowlockv1.GetBackupHealthResponse // nil if the leader did not report it
 
 	certificates []seenCertificate         // certificates seen so far
-	probes       map[string]authProbe      // by API address
-	settings     map[string]memberSettings // by API address
+	probes       map[string]authProbe      // how each API address answers a request without a token
+	settings     map[string]memberSettings // the settings that each API address reports
 	owners       map[string]string         // token names by ID; nil if the tokens were not listed
 
-	explained bool // a finding already explains why no member is usable or why there is no leader
+	// explained is set once a finding says why no member is usable or why there is no leader.
+	// findMembers then omits its general finding that no member responds.
+	explained bool
 }
 
 // Examine runs the health checks and adds their findings to the report.
@@ -82,7 +85,8 @@ func (d *Doctor) Examine(ctx context.Context) {
 	d.examined = map[string]bool{}
 	d.settings = map[string]memberSettings{}
 
-	// The later checks use the members that these steps find.
+	// The order matters. examineMember and findMembers fill d.members, which all later checks of the
+	// cluster read. work fetches d.backupHealth, which the checks of the backups read.
 	for _, addr := range d.Addrs {
 		d.examineMember(ctx, addr)
 	}
@@ -190,10 +194,10 @@ func gradeBy[T cmp.Ordered](value, warning, bad T, fix string) (Grade, string) {
 // Finding is the result of one check.
 type Finding struct {
 	Grade   Grade  `json:"grade"`
-	Check   string `json:"check"`   // name of the check, such as dns, port, tls, health, version, clock or disk
-	Subject string `json:"subject"` // the checked address, member or file
-	Found   string `json:"found"`
-	Mend    string `json:"mend,omitempty"`
+	Check   string `json:"check"`          // the name of the check, such as dns, port, tls or clock
+	Subject string `json:"subject"`        // the checked address, member or file
+	Found   string `json:"found"`          // what the check found
+	Mend    string `json:"mend,omitempty"` // the suggested remedy, if there is one
 }
 
 // Report collects findings in the order of the checks.

@@ -16,11 +16,15 @@ import (
 )
 
 // This file reports the health of the cluster's work: its backups, schedules, queues, alerts and
-// quarantined tasks. The verdicts are the leader's, so the doctor agrees with the API and the
-// metrics.
+// quarantined tasks.
+//
+// A verdict is the leader's classification of a backup, schedule or queue, such as "ok" or
+// "not_configured", and comes with a sentence that gives the reason. The doctor repeats these
+// verdicts instead of forming its own, so it agrees with the API and the metrics.
 
-// maxNamed is how many unhealthy schedules, queues with one verdict, and quarantined tasks get a
-// finding of their own.
+// maxNamed limits how many items of one sort get a finding of their own. The rest share one summary
+// finding. The limit applies separately to unhealthy schedules, to the queues with each verdict,
+// and to quarantined tasks.
 const maxNamed = 20
 
 // work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts,
@@ -28,12 +32,14 @@ const maxNamed = 20
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	if led := d.ledMember(); led != nil {
-		conn, _ = d.dial(led.addr) // a connection that cannot be created was reported with the member
+		conn, _ = d.dial(led.addr) // a failure was already reported when the member was examined
 	}
 	if len(d.members) == 0 {
 		return
 	}
 
+	// Without a connection, the loop below starts with this error. It then runs no check, and reports
+	// each one as unknown.
 	err := status.Error(codes.Unavailable, "there is no leader")
 	if conn != nil {
 		defer conn.Close()
@@ -53,13 +59,16 @@ func (d *Doctor) work(ctx context.Context) {
 		{"task", d.quarantined}, // last, because it scans the dead letters and may time out
 	}
 	for _, check := range checks {
-		// Once the leader has not responded, the remaining checks report the same error, because each
-		// of them would wait for the same leader.
+		// err still holds the previous check's error. If that check timed out or found the leader
+		// unavailable, this check would wait for the same leader, so it is skipped and reports the same
+		// error.
 		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable {
 			ctx, cancel := context.WithTimeout(ctx, 5*d.timeout())
 			err = check.run(ctx, conn)
 			cancel()
 		}
+
+		// Unimplemented comes from an older server that lacks the feature, and is not a problem.
 		if err != nil && status.Code(err) != codes.Unimplemented {
 			d.add(Unknown, check.name, "all", "",
 				"cannot read the health: %s", status.Convert(err).Message())
@@ -89,7 +98,8 @@ func (d *Doctor) reportBackupHealth() {
 
 // backupVerdict adds the finding for the backups or the log archive, if they are configured.
 func (d *Doctor) backupVerdict(check, subject string, health *rowlockv1.BackupHealth) {
-	// The API reports the cause only as text.
+	// A damaged file needs different advice than a failing destination. The API has no code for that
+	// cause, so it is recognized by the text of the reason.
 	damaged := strings.Contains(health.GetReason(), archive.ErrDamaged.Error())
 	switch {
 	case health.GetUnhealthy() && damaged:
@@ -108,8 +118,8 @@ func (d *Doctor) backupVerdict(check, subject string, health *rowlockv1.BackupHe
 }
 
 // schedules reports the unhealthy schedules. They are warnings, because the cluster itself works.
-// It also names healthy schedules whose latest ticks created no run, for an operator who wonders
-// why.
+// It also names the healthy schedules whose latest ticks were skipped or missed, because an
+// operator may wonder why those ticks created no task.
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
 	skipping, paused := 0, 0
@@ -152,19 +162,20 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	return nil
 }
 
-// unhealthySchedules chooses the schedules that get a finding of their own. Queues take turns, so
-// that an outage of one queue's schedules does not hide a failure in another queue.
+// unhealthySchedules chooses the maxNamed schedules that get a finding of their own. It takes the
+// first unhealthy schedule of every queue, then the second of every queue, and so on. Otherwise, an
+// outage of one queue with many schedules could hide a failure in another queue.
 type unhealthySchedules struct {
-	total   int
-	byQueue map[string]int
-	named   []unhealthySchedule // up to maxNamed, by turn
+	total   int                 // the number of unhealthy schedules
+	byQueue map[string]int      // the number of unhealthy schedules in each queue
+	named   []unhealthySchedule // the chosen schedules, sorted by turn
 }
 
 type unhealthySchedule struct {
 	name   string
-	queue  string // of its first task
+	queue  string // for a workflow or batch, the queue of its first task
 	health *rowlockv1.ScheduleHealth
-	turn   int // its position among the unhealthy schedules of its queue
+	turn   int // 1 for the first unhealthy schedule of its queue, and so on
 }
 
 // add counts an unhealthy schedule, and keeps it if it is among the first maxNamed by turn.
@@ -212,8 +223,9 @@ func (u *unhealthySchedules) report(d *Doctor) {
 // queues reports the unhealthy queues. They are warnings, because the cluster itself works, and
 // workers may be scaled to zero on purpose.
 func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
-	// The limit applies to each verdict, so that queues without workers leave room for the stuck ones.
-	found := map[string]int{}
+	// Count the queues by verdict, and apply maxNamed to each count. With a single limit, many queues
+	// that merely have no workers could crowd out a queue with a more serious problem.
+	countByVerdict := map[string]int{}
 	var warnings queueWarnings
 
 	err := eachQueue(ctx, conn, false /* stale */, func(queue *rowlockv1.Queue) {
@@ -224,16 +236,16 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 		}
 
 		verdict := strings.ReplaceAll(health.GetVerdict(), "_", " ")
-		found[verdict]++
-		if found[verdict] <= maxNamed {
+		countByVerdict[verdict]++
+		if countByVerdict[verdict] <= maxNamed {
 			d.add(Warning, "queue", queue.GetName(),
 				"see all reasons: rowlock task explain "+health.GetTaskId(),
 				"%s: %s", verdict, phrase(health.GetReason()))
 		}
 	})
 
-	for _, verdict := range slices.Sorted(maps.Keys(found)) {
-		if more := found[verdict] - maxNamed; more > 0 {
+	for _, verdict := range slices.Sorted(maps.Keys(countByVerdict)) {
+		if more := countByVerdict[verdict] - maxNamed; more > 0 {
 			d.add(Warning, "queue", "all",
 				"list them: rowlock queue list --all",
 				"%s: %d more queues", verdict, more)
@@ -246,12 +258,12 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 // quarantined names the tasks that became dead letters because their workers died or reported no
 // outcome.
 func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
-	const where = `reason == "poison"`
+	const where = `reason == "poison"` // the dead-letter reason of a quarantined task
 	req := &rowlockv1.ListTasksRequest{
 		States:      []rowlockv1.Task_State{rowlockv1.Task_dead_letter},
 		Where:       where,
 		OmitPayload: true,
-		Limit:       maxNamed + 1,
+		Limit:       maxNamed + 1, // the extra task shows whether there are more
 	}
 	named := 0
 	for {
@@ -298,8 +310,8 @@ func eachQueue(
 	}
 }
 
-// alerts reports the alerts that cannot be delivered. Only admins may list alerts, and a client is
-// not expected to be one.
+// alerts reports the alerts that cannot be delivered. Only an admin token may list alerts. With
+// ClientOnly, the doctor is not expected to have one, so a denial is not reported.
 func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
 	client := rowlockv1.NewAlertServiceClient(conn)
 	list, err := client.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
@@ -317,7 +329,8 @@ func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
 	return err
 }
 
-// phrase converts a sentence from the server to the style of a finding.
+// phrase converts a sentence from the server to the style of a finding, which starts in lower case
+// and has no final period.
 func phrase(sentence string) string {
 	if sentence == "" {
 		return ""
