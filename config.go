@@ -13,19 +13,21 @@ type Config struct {
 	// Dir is the data directory. It is created if necessary.
 	Dir string
 
-	// Join lets any number of processes on one machine open Dir. One hosts the server and the others
-	// use it. When the host stops, one of the others takes over with its own Config, and their
-	// clients, workers and dashboards keep working.
+	// Join lets any number of processes on one machine open Dir. One process hosts the server, and
+	// the others connect to it. When the host stops, another process takes over and runs the server
+	// with that process's Config. The clients, workers and dashboards of the remaining processes keep
+	// working.
 	Join bool
 
-	// MaxFeatureLevel keeps the directory's feature level from rising above it, so that an upgrade
-	// can be rolled back. By default, the server raises the level to the highest that it supports,
-	// and older versions then refuse the directory.
+	// MaxFeatureLevel is the highest feature level that the server turns on, so that an upgrade can
+	// be rolled back. The feature level is a number in the data directory that says which features
+	// are in use. By default, the server raises it to the highest level that it supports, and older
+	// versions of Rowlock then refuse the directory.
 	MaxFeatureLevel int
 
 	// MemoryLimit is the server's share of the heap, in bytes. New tasks are refused when the backlog
-	// needs about a third of it. The program's own memory does not count. The default is 256 MiB, and
-	// the minimum 64 MiB.
+	// needs about a third of this limit. Memory that the rest of the program uses does not count. The
+	// default is 256 MiB, and the minimum is 64 MiB.
 	MemoryLimit int64
 
 	// APIAddr is a host:port to listen on for the command line and for Go workers in other processes.
@@ -41,12 +43,14 @@ type Config struct {
 	// has full access.
 	Insecure bool
 
-	// BackupDir receives a verified backup every day and the log every five seconds. It keeps 7 daily
-	// and 8 weekly backups. By default, there are no backups.
+	// BackupDir is a directory that receives a verified backup every day, and the log of changes
+	// every five seconds. The server keeps 7 daily and 8 weekly backups there. By default, there are
+	// no backups.
 	BackupDir string
 
-	// BackupTo replaces BackupDir with a destination from
-	// [github.com/rowlock/rowlock/store/bucket.Open], which links the S3 client.
+	// BackupTo is an alternative to BackupDir for destinations such as S3. Get one from
+	// [github.com/rowlock/rowlock/store/bucket.Open]. Importing that package links the S3 client into
+	// the program.
 	BackupTo bucket.Bucket
 
 	// BackupOptions encrypt and sign the backups and the archived log.

@@ -1,6 +1,7 @@
-// Package nodeerror defines the errors of storage and consensus that other layers recognize. A
-// package can compare errors with them without linking bbolt or Raft, as rpc/fault must, because
-// the SDK's test double uses it.
+// Package nodeerror defines the errors of storage and consensus that other layers recognize.
+//
+// The errors have their own package so that code can test for them without linking bbolt or Raft.
+// Package rpc/fault needs that, because the SDK's test double imports it.
 package nodeerror
 
 import (
@@ -8,11 +9,15 @@ import (
 	"fmt"
 )
 
-// The packages store and raftfsm export these errors under the same names, and document them.
+// The packages store and raftfsm export these errors under the same names. A command is a change to
+// the cluster's state, which the leader proposes as part of a Raft log entry.
 var (
-	// Errors of commands.
+	// ErrUnknownOutcome means that the member lost leadership or stopped while a command was in the
+	// log. The command may have been applied, or may be applied later.
 	ErrUnknownOutcome = errors.New(
 		"the outcome is unknown: leadership was lost while the command was being replicated")
+
+	// These errors refuse a command before it is proposed, so the command has no effect.
 	ErrOverloaded      = errors.New("too many commands are waiting to be replicated")
 	ErrTooLarge        = errors.New("too large for one log entry")
 	ErrNoMemory        = errors.New("not enough memory for new tasks")
@@ -21,21 +26,27 @@ var (
 	ErrTooManyWeights  = errors.New("too many fair weights in all queues")
 	ErrStopped         = errors.New("this member is stopping")
 
-	// Errors of versions.
+	// ErrTooOld refuses a joining member whose version does not support the cluster's feature level.
 	ErrTooOld = errors.New("this version is too old for the cluster")
-	ErrLevel  = errors.New(
+	// ErrLevel refuses a command that requires a higher feature level than the cluster has.
+	ErrLevel = errors.New(
 		"a member runs, or may run, a version that does not support this yet: see 'rowlock cluster members'")
 
-	// Errors of the cluster's administration.
-	ErrBadBackup    = errors.New("the backup cannot be restored")
-	ErrNoMember     = errors.New("no such member")
-	ErrMajority     = errors.New("the cluster would lose its majority")
+	// ErrBadBackup means that a backup is damaged or does not match its manifest.
+	ErrBadBackup = errors.New("the backup cannot be restored")
+	// ErrNoMember means that a request names a member that the cluster does not have.
+	ErrNoMember = errors.New("no such member")
+	// ErrMajority refuses a change that would leave the cluster without a quorum.
+	ErrMajority = errors.New("the cluster would lose its majority")
+	// ErrMemberExists refuses a server that has the node ID or address of a live member.
 	ErrMemberExists = errors.New("taken by another member")
-	ErrRefused      = errors.New("refused")
+	// ErrRefused refuses a change to the cluster for any other reason.
+	ErrRefused = errors.New("refused")
 
-	// Errors of the data directory.
+	// ErrNoSpace means that the disk is full or nearly full.
 	ErrNoSpace = errors.New("no space left")
-	ErrLocked  = errors.New("data directory is locked")
+	// ErrLocked means that another process is using the data directory.
+	ErrLocked = errors.New("data directory is locked")
 )
 
 // NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader.
@@ -59,8 +70,8 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("this member is not the leader; the leader is %s at %s", e.LeaderID, e.Leader)
 }
 
-// CopyError refuses a server because another process runs as the same member. It matches
-// ErrMemberExists.
+// CopyError refuses a server because another process already runs as the same member, for example
+// from a copy of the data directory. errors.Is matches it with ErrMemberExists.
 type CopyError struct {
 	// NodeID names the member, and Address is the Raft address at which it runs.
 	NodeID, Address string

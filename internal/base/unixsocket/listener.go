@@ -12,8 +12,9 @@ import (
 	"sync/atomic"
 )
 
-// Network is the network of both addresses of an accepted connection. No other listener reports it,
-// so it proves that the peer was allowed to open the socket.
+// Network is the network name in the local and remote addresses of the connections that a listener
+// from Listen accepts. No other listener reports this name, so a server that sees it knows that the
+// peer had permission to open the socket file.
 const Network = "rowlock-socket"
 
 // Listen creates a socket at path that only this user can open, and replaces a file of that name.
@@ -24,29 +25,32 @@ const Network = "rowlock-socket"
 // moves it to path. That directory must be on the same file system, and accessible only to this
 // user.
 func Listen(path, private string) (net.Listener, error) {
-	// The first name is at least as long as the final one, so that a path that is too long for
-	// clients fails here.
-	first := filepath.Join(private, strings.Repeat("s", max(1, len(path)-len(private)-1)))
-	inner, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: first})
+	// The length of a socket's path is limited when the socket is created or dialed, but not when it
+	// is renamed. The temporary path is padded with "s" to at least the length of path, so that a
+	// path that is too long for clients fails here.
+	tempPath := filepath.Join(private, strings.Repeat("s", max(1, len(path)-len(private)-1)))
+	inner, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: tempPath})
 	if err != nil {
 		return nil, err
 	}
 
-	file, err := os.Lstat(first)
+	created, err := os.Lstat(tempPath)
 	if err == nil {
-		err = os.Chmod(first, 0o600)
+		err = os.Chmod(tempPath, 0o600)
 	}
 	if err == nil {
-		err = os.Rename(first, path)
+		err = os.Rename(tempPath, path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
 
+	// The inner listener would remove the temporary path, where the socket no longer is.
 	inner.SetUnlinkOnClose(false)
 	closeOnce := sync.OnceValue(func() error {
-		// After a failure, the next server may have replaced the socket with its own.
-		if current, err := os.Lstat(path); err == nil && os.SameFile(file, current) {
+		// Remove the file only if it is still this socket. If this server has failed, its successor may
+		// already have put its own socket at path.
+		if current, err := os.Lstat(path); err == nil && os.SameFile(created, current) {
 			_ = os.Remove(path)
 		}
 		return inner.Close()
@@ -54,8 +58,8 @@ func Listen(path, private string) (net.Listener, error) {
 	return &listener{Listener: inner, close: closeOnce}, nil
 }
 
-// IsUnfinished reports whether an entry of the private directory is a socket that Listen left there
-// when its process was killed.
+// IsUnfinished reports whether an entry of the private directory is a temporary socket of Listen.
+// Such a socket is left behind if the process is killed before Listen has moved it.
 func IsUnfinished(entry fs.DirEntry) bool {
 	return entry.Type() == fs.ModeSocket && strings.Trim(entry.Name(), "s") == ""
 }
@@ -78,8 +82,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	return conn{Conn: c, addr: address(number)}, nil
 }
 
-// conn has an address of its own, because the API tells connections apart by address, and the peers
-// of a Unix socket have none.
+// conn is an accepted connection with a unique address. The API server tells connections apart by
+// their addresses, and the clients of a Unix socket would otherwise have none.
 type conn struct {
 	net.Conn
 	addr address
