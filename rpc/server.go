@@ -33,37 +33,48 @@ import (
 )
 
 // Server is the API of one member: gRPC on one port, HTTP on another.
+//
+// A request arrives at one of the listeners, is authenticated by the guard, and is then handled by
+// a service or forwarded to the leader. The HTTP server is a gateway: it translates each API
+// request to a call of the gRPC server, so both protocols have the same checks.
 type Server struct {
-	cfg        Config
-	metrics    *metrics
-	workers    *work.Service
-	watch      *watch.Service
-	backups    *backupService
-	activity   *activity.Recorder
-	output     *output.Service
-	streams    *stepstream.Service
-	alerts     *alert.Keeper
-	health     *health.Server
-	grpc       *grpc.Server
-	direct     directMethods // the unary methods of grpc
-	enqueues   *enqueueconn.Server
-	members    *grpc.Server // for the other members
-	peers      *members.Peers
-	forward    *members.Forwarder
-	guard      *access.Guard
-	audit      *auditRecorder
-	budget     *intake.Budget
-	shortCalls *teamCalls
-	http       *httpapi.Server
+	cfg     Config
+	metrics *metrics
 
-	schedules *scheduleService // shared by both gRPC servers
+	// The services that have state. Both gRPC servers share them.
+	workers   *work.Service       // leases tasks to workers and records their outcomes
+	watch     *watch.Service      // streams task events, and waits for single tasks
+	schedules *scheduleService    // manages schedules
+	backups   *backupService      // serves backup requests
+	activity  *activity.Recorder  // records throughput, durations and failures
+	output    *output.Service     // stores and collects the output of attempts
+	streams   *stepstream.Service // passes on the text that running steps stream
+	alerts    *alert.Keeper       // watches schedules, queues and backups, and sends alerts
 
-	retired atomic.Bool // see Retire
+	// The servers for each protocol.
+	grpc     *grpc.Server        // for clients
+	members  *grpc.Server        // for the other members
+	health   *health.Server      // the standard gRPC health service, registered with grpc
+	enqueues *enqueueconn.Server // the protocol for enqueues that shares the gRPC port
+	http     *httpapi.Server     // the gateway and the other routes of the HTTP port
+	direct   directMethods       // lets the gateway call grpc's unary methods without a connection
+
+	// The links to the other members.
+	peers   *members.Peers     // the connections to them
+	forward *members.Forwarder // passes requests on to the leader
+
+	// The parts that admit and record requests.
+	guard      *access.Guard  // authenticates and authorizes callers
+	audit      *auditRecorder // audits the actions that propose no command
+	budget     *intake.Budget // limits the memory for reading and decoding requests
+	shortCalls *teamCalls     // limits the short requests that each team has in progress
+
+	retired atomic.Bool // set by Retire, after which the member reports that it is not ready
 
 	apiListener, httpListener net.Listener
 	apiConns, httpConns       *boundedListener   // the connection limiters beneath the two listeners
 	inner                     *bufconn.Listener  // connects the gateway to the gRPC server in process
-	local                     inprocess.Listener // see Dial
+	local                     inprocess.Listener // accepts the in-process connections of Dial
 }
 
 // New validates the configuration and listens on both ports. The caller must call Run to serve
@@ -74,6 +85,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 
+	// The order of construction matters, because each part is given some of the earlier ones. First
+	// come the parts that admit requests. The guard needs the audit recorder, which needs the peers.
 	s := &Server{
 		cfg:    cfg,
 		peers:  members.NewPeers(cfg.Node, cfg.concurrency.perLane),
@@ -84,27 +97,38 @@ func New(cfg Config) (*Server, error) {
 	s.audit = newAuditRecorder(cfg.Node, s.peers, cfg.Logger)
 	s.guard = s.newGuard()
 
-	health := &diagnosis.Watch{
+	// The metrics precede the services, which report to them. refusedConns reads fields that listen
+	// sets, and is not called until the metrics are registered below.
+	diagnoser := &diagnosis.Watch{
 		Node:  cfg.Node,
 		Now:   cfg.AgreedNow,
 		Waits: diagnosis.NewWaits(cfg.Node, cfg.AgreedNow),
 	}
 	refusedConns := func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() }
-	s.metrics = newMetrics(&cfg, s.guard, health, refusedConns)
+	s.metrics = newMetrics(&cfg, s.guard, diagnoser, refusedConns)
 
+	// Once the listeners are open, every failure must release them with s.close.
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
+
+	// The guard tells the session keeper which credential renewed a worker's session, and whether that
+	// credential has been revoked.
 	cfg.Node.Sessions().SetCredentials(s.guard)
-	s.createServices(health.Waits)
-	health.Output = s.output
-	s.alerts = s.newAlertKeeper(health)
+
+	// The services need diagnoser.Waits and the diagnoser needs the output service, so the diagnoser
+	// is completed after the services exist.
+	s.createServices(diagnoser.Waits)
+	diagnoser.Output = s.output
+	s.alerts = s.newAlertKeeper(diagnoser)
 
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.forward.Logger = cfg.Logger
 
+	// The protocol servers come last, because they expose everything above. newGRPC also sets
+	// s.enqueues, s.direct and s.health, so it must precede the metric of s.enqueues and newHTTP.
 	s.grpc = s.newGRPC()
 	s.members = s.newPeerGRPC()
 	s.metrics.enqueueConns = enqueueConnsMetric(s.enqueues)
@@ -115,7 +139,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.Join(fmt.Errorf("api: register metrics: %w", err), s.close())
 	}
 
-	// The node needs this before it runs, because it begins by checking that it is not a copy.
+	// When the node starts to run, it first checks that its data directory is not a copy of another
+	// member's. It uses the peers for that check, so they must be set before New returns.
 	cfg.Node.SetDiscoverer(s.peers)
 	return s, nil
 }
@@ -170,7 +195,7 @@ func (s *Server) createServices(waits *diagnosis.Waits) {
 }
 
 // newAlertKeeper returns a keeper that watches the health of schedules, queues and backups.
-func (s *Server) newAlertKeeper(health *diagnosis.Watch) *alert.Keeper {
+func (s *Server) newAlertKeeper(diagnoser *diagnosis.Watch) *alert.Keeper {
 	cfg := &s.cfg
 	keeper := alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	keeper.UseCredentials(cfg.AlertCredentials)
@@ -184,8 +209,8 @@ func (s *Server) newAlertKeeper(health *diagnosis.Watch) *alert.Keeper {
 		agreedNow: cfg.AgreedNow,
 		backups:   cfg.Backups,
 	}
-	keeper.WatchSchedules(health)
-	keeper.WatchQueues(health.QueueWarnings)
+	keeper.WatchSchedules(diagnoser)
+	keeper.WatchQueues(diagnoser.QueueWarnings)
 	keeper.WatchBackups(cluster.backupVerdicts)
 	return keeper
 }
@@ -232,7 +257,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	})
 }
 
-// bound limits the number of a listener's open connections.
+// bound limits the number of a listener's open connections. A configured limit of 0 means no limit.
 func (s *Server) bound(listener net.Listener) *boundedListener {
 	if s.cfg.concurrency.conns == 0 {
 		return &boundedListener{Listener: listener, limit: math.MaxInt64}

@@ -16,7 +16,11 @@ import (
 )
 
 // This file has the methods of StepService that workers call while they run a task with durable
-// steps. Each names the task's lease. Package message converts the journal's entries and writes.
+// steps. Each request identifies the worker's lease by the task's ID and the fencing token.
+//
+// A task's journal is the list of what its handler has done so far, with one entry for each step,
+// checkpoint, sleep, wait or child task. A write is a worker's request to change the journal.
+// Package message converts entries and writes to and from their protobuf forms.
 
 // Suspend ends an attempt until journal entries are ready.
 func (s *stepService) Suspend(
@@ -72,7 +76,9 @@ func (s *stepService) ReadJournal(
 	return out, nil
 }
 
-// journalWrites are admitted writes of a request, each with its result.
+// journalWrites holds writes that have passed admitWrites and are ready to be proposed. results[i]
+// belongs to writes[i] and is shared with the response, so setting its fields fills in the
+// response.
 type journalWrites struct {
 	writes  []task.JournalWrite
 	results []*pb.JournalWriteResult
@@ -105,8 +111,10 @@ func (s *stepService) WriteJournal(
 		return nil, err
 	}
 
-	// Children are new tasks, which a full member refuses. They are proposed separately, because that
-	// must not fail the steps of tasks that are about to free memory.
+	// A write that spawns a child creates a task, and a member that is short of memory or disk space
+	// refuses new tasks. That refusal must not fail the other writes, because running tasks need them
+	// to finish and so to free memory. The two groups are therefore proposed separately, and only the
+	// group without children is urgent.
 	results, steps, children := s.admitWrites(ctx, writes, refusals)
 	budget := message.MaxReply
 	if err := s.apply(ctx, steps, true /* urgent */, &budget); err != nil {
@@ -133,11 +141,17 @@ func (s *stepService) admitWrites(
 		result := &pb.JournalWriteResult{}
 		results[i] = result
 
+		// A write shows that its worker is alive. One renewal is enough for consecutive writes of the
+		// same task.
 		firstOfTask := i == 0 || write.ID != writes[i-1].ID
 		if refusal == nil && firstOfTask {
 			holder := s.workers.HolderOf(task.LeaseRef{ID: write.ID, Token: write.Token})
 			s.workers.RenewAs(ctx, holder)
 		}
+
+		// A write that records an entry uses memory. If memory is short, the result tells the worker to
+		// pause before the task's next step. The write is refused only if the task keeps ignoring such
+		// pauses.
 		if refusal == nil && write.Kind != task.NoEntry {
 			var pause time.Duration
 			pause, refusal = s.node.AdmitStep(write.ID)
@@ -235,7 +249,8 @@ func (s *stepService) apply(
 	return nil
 }
 
-// setResult converts the result of the i-th write of a command, which was accepted.
+// setResult fills in out from the result of a command's i-th write, which the state machine has
+// accepted. The values that it includes are subtracted from budget.
 func (s *stepService) setResult(
 	ctx context.Context,
 	out *pb.JournalWriteResult,
@@ -261,6 +276,7 @@ func (s *stepService) setResult(
 		return err
 	}
 
+	// A race waits for the first of several entries, which are called its candidates.
 	var candidates []*pb.JournalEntry
 	for k := range notes.Candidates {
 		if err := s.readValue(ctx, id, notes.Candidates[k:k+1], budget); err != nil {

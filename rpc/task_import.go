@@ -27,8 +27,11 @@ import (
 //  4. fillResults converts the results, and retryCollisions repeats the import of the tasks whose
 //     IDs were taken in the meantime.
 //
-// A part is a list of indexes into the request's tasks. In the functions that take one, indexes[i],
-// the command's Tasks[i] and the result's Items[i] all refer to the same task.
+// A large request is split into parts, each of which is proposed as one command. A round is one
+// attempt to prepare and propose a part.
+//
+// A part is represented as a list of indexes into the request's tasks. In the functions that take
+// one, indexes[i], the command's Tasks[i] and the result's Items[i] all refer to the same task.
 
 // maxImportRounds limits how often a part of an import is proposed when the state changes after it
 // was prepared, usually because of concurrent imports.
@@ -60,8 +63,12 @@ func (s *taskService) ImportTasks(
 	return &pb.ImportTasksResponse{Results: call.results}, nil
 }
 
-// advanceTimeFor commits an empty command if an imported ID seems to be ahead of the clock. The
-// state time of an idle cluster is that of its last entry.
+// advanceTimeFor brings the state time up to date if an imported ID seems to be in the future.
+//
+// The highest ID that an import may use grows with the state time, and the state time advances only
+// when a log entry is applied. In an idle cluster it is still the time of the last entry, so a
+// valid, recent ID can seem too high, and its task would be moved to another ID needlessly.
+// Committing an empty command advances the time.
 func (s *taskService) advanceTimeFor(ctx context.Context, call *importCall) error {
 	ahead := false
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
@@ -240,7 +247,8 @@ func (s *taskService) importPart(
 			return call.fillResults(indexes, cmd.Tasks, predicted)
 		}
 
-		// Reserve the IDs first, so that a concurrent enqueue cannot take them.
+		// If the ID counter has not passed the imported IDs, a concurrent enqueue could be assigned one
+		// of them. Advance the counter first, and prepare the part again from the resulting state.
 		if reservation != nil {
 			if err := s.advanceCounters(ctx, reservation); err != nil {
 				return err
@@ -310,7 +318,9 @@ func (s *taskService) retryCollisions(
 		return err
 	}
 
-	// This part number is unused, because a request has no more parts than tasks.
+	// The part number is included in the command's request ID. With the same number, the retry would
+	// get the recorded response of the first proposal. The new number is unused, because a request has
+	// no more parts than tasks.
 	retryPart := part + task.MaxImportTasks
 	return s.importPart(ctx, call, retryPart, collided)
 }
@@ -318,18 +328,24 @@ func (s *taskService) retryCollisions(
 // prepare builds the command for a part. It looks up the tasks and their parents, both live and
 // finished.
 func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []int) error {
+	// The command carries the ID counter and the import count of this view, so that the state machine
+	// can tell whether the lookups below are out of date.
 	cmd.Next, cmd.Imports = v.ImportMark()
 
 	// Every round starts from the tasks of the request, with their original IDs.
 	for i, index := range indexes {
 		imported := &cmd.Tasks[i]
 		*imported = c.tasks[index].ImportedTask
+
+		// The enqueue time helps to recognize a task that was already imported. The state machine would
+		// replace a future time with its own, so such a time is shifted here.
 		imported.EnqueuedAt = shiftToPast(imported.EnqueuedAt, v.Now())
 		if _, err := assignID(v, imported); err != nil {
 			return err
 		}
 	}
 
+	// Translate each task's references to other tasks.
 	resolver := newParentResolver(v, maxParentResultBytes)
 	for i, index := range indexes {
 		imported := &cmd.Tasks[i]
@@ -384,8 +400,9 @@ func (c *importCall) prepareRelatives(
 		return err
 	}
 
-	// The edges go into a new slice, because the next round needs the original ones. An edge that was
-	// already settled is dropped if its parent is not in this cluster.
+	// An edge is a dependency on a parent. The translated edges go into a new slice, because the next
+	// round needs the original ones. A settled edge is one that the task had already stopped waiting
+	// for when it was exported, so it is dropped if its parent is not in this cluster.
 	imported.Edges = nil
 	for _, edge := range original.Edges {
 		settled := slices.Contains(original.Settled, edge.Parent)
@@ -406,9 +423,10 @@ func (c *importCall) prepareRelatives(
 // localID returns the ID that a referenced task has, or would get, in this cluster. It returns 0 if
 // unrelated tasks have all the candidate IDs.
 //
-// A task that the import does not describe normally keeps its ID. If the referring task was moved
-// to another ID, it comes from another cluster, and so do its relatives. A local task with the same
-// ID is then unrelated.
+// The request describes a task by listing it among its tasks or parents, with the enqueue time that
+// identifies it. A task that is not described normally keeps its ID. moved says that the referring
+// task was given another ID. The referring task then comes from another cluster, and so do its
+// relatives, so a local task with the same ID is unrelated.
 func (c *importCall) localID(resolver *parentResolver, id task.ID, moved bool) (task.ID, error) {
 	enqueuedAt, described := c.enqueuedAt[id]
 	if !described && !moved {

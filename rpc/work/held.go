@@ -20,7 +20,9 @@ import (
 //     worker, so it is ended only after UnlistedFor.
 //   - A foreign lease is one that only the worker lists. It is revoked.
 //
-// The package comment says when a worker sends its list.
+// A heartbeat has either the worker's whole list or only a digest of it. If the digest differs from
+// the state machine's, the acknowledgement asks for the list. In this file, held is the worker's
+// list and ours is the state machine's.
 
 // UnlistedFor is how long a lease must be missing from a worker's lists before it is considered
 // undelivered.
@@ -83,9 +85,15 @@ type unlisted struct {
 	// mu guards the fields below, because a worker may send several lists concurrently.
 	mu sync.Mutex
 
-	checked  time.Time            // when the leases were last examined
-	since    map[uint64]time.Time // by token, when each lease was first found missing
-	released map[uint64]struct{}  // kept until the release has been applied
+	// checked is when expireAfter last examined the leases.
+	checked time.Time
+
+	// since has, by token, the time at which each lease was first found missing.
+	since map[uint64]time.Time
+
+	// released has the tokens of the leases that were missing for too long and are being ended. A
+	// token stays until the state machine no longer has its lease.
+	released map[uint64]struct{}
 }
 
 // overdue returns the listed leases that are already being released. The worker received them too
@@ -152,8 +160,9 @@ func (u *unlisted) expireAfter(
 	return lost
 }
 
-// resend returns a copy of tasks without those that are being released. It restarts the clock of
-// the others, because the worker cannot list them before they arrive.
+// resend filters leased tasks that are about to be sent to the worker again. It returns a copy
+// without those that are being released. For the others it forgets how long they have been missing,
+// because the worker cannot list them before they arrive.
 func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -166,9 +175,12 @@ func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	return kept
 }
 
-// markStarted tells the session keeper which tasks have started. A worker death counts only against
-// started tasks. It ignores the foreign leases, because a cluster that started from copied
-// directories issues their tokens for other tasks.
+// markStarted tells the session keeper which tasks have started, because a worker death counts only
+// against started tasks.
+//
+// The keeper identifies a lease by its token alone, so foreign leases are left out. A cluster that
+// was started from copied data directories issues the same tokens again, and a foreign lease's
+// token could then belong to another task.
 func (s *Service) markStarted(session uint64, held, foreign []lease) {
 	ignored := make(map[uint64]bool, len(foreign))
 	for _, f := range foreign {
@@ -210,8 +222,12 @@ func (s *Service) reconcile(
 	return foreign, nil
 }
 
-// lose ends leases that their worker does not list. It may have run the tasks and dropped their
-// outcomes, so the leases count as lost, unless they are excused.
+// lose ends leases that their worker does not list. The worker may have run the tasks and dropped
+// their outcomes, so each lease normally counts towards its task's limit of lost leases.
+//
+// During a partition, however, a task can pass from one unreachable worker to the next through no
+// fault of its own. lossLedger recognizes such leases as excused, and they are released without
+// being counted.
 func (s *Service) lose(session uint64, leases []task.LeaseRef) {
 	if len(leases) == 0 {
 		return
@@ -261,7 +277,8 @@ func (w *workStream) beat(ctx context.Context, beat *pb.Beat) error {
 		})
 	}
 
-	// The acknowledgement confirms the starts, so they must be saved first.
+	// The acknowledgement tells the worker that the cluster knows which tasks it has started. The
+	// starts that must survive a change of leader are therefore replicated before it is sent.
 	if err := service.node.Sessions().SaveStarts(ctx, w.session); err != nil {
 		return err
 	}

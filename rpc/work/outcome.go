@@ -18,8 +18,12 @@ import (
 // (convertOutcomes), or one at a time in Complete, Fail, Snooze, Release and Suspend.
 //
 // A worker may send an outcome again if it got no acknowledgement. The state machine rejects the
-// duplicate, because the lease has ended. recorded then compares it with the task, so that the
-// worker is told that the outcome was accepted.
+// duplicate, because the lease has ended. Service.recorded then compares the outcome with the
+// stored task, and if they agree, the worker is told that the outcome was accepted.
+//
+// A cluster may use only the features of its feature level, which all members support. Below the
+// level that an optional field needs, the conversions drop the field or use an older kind of
+// outcome.
 
 // convertOutcomes converts the outcomes of a session, and calls refuse for each invalid one.
 func (s *Service) convertOutcomes(
@@ -40,7 +44,8 @@ func (s *Service) convertOutcomes(
 	return outcomes
 }
 
-// convertOutcome checks and converts an outcome. It shares the message's result.
+// convertOutcome checks and converts an outcome. The returned Data may alias the result bytes of
+// in.
 func (s *Service) convertOutcome(in *pb.Outcome) (out task.Outcome, err error) {
 	if out.ID, err = message.TaskID("outcomes.task_id", in.GetTaskId()); err != nil {
 		return out, err
@@ -82,8 +87,11 @@ func (s *Service) convertOutcome(in *pb.Outcome) (out task.Outcome, err error) {
 		"outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
 }
 
-// result checks a task's result. Like suspension, it refuses what the proposer would, because that
-// would fail other outcomes too.
+// result checks a task's result and returns its bytes.
+//
+// The outcomes of a list are proposed together. If the proposer refused the command because one
+// result is too large for the feature level, the other outcomes would fail too. Such a result is
+// therefore refused here. suspension checks the feature level for the same reason.
 func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
 	data, err := s.limits.Result(data, value)
 	if len(data) > message.MaxTaskBytes && s.featureLevel() < raftfsm.LevelLargeEntries {
@@ -99,7 +107,8 @@ func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
 		return fault.Invalid("suspended requires feature level %d: finish upgrading all members",
 			task.LevelSteps)
 	}
-	// Below LevelStepRules, nothing interrupts a wait.
+	// A shielded wait is one that a graceful cancellation does not interrupt. Below LevelStepRules,
+	// nothing interrupts a wait, so the flag can be dropped.
 	out.Shielded = in.GetShielded() && s.featureLevel() >= task.LevelStepRules
 	return message.Suspension(out, in)
 }
@@ -159,7 +168,8 @@ func (s *Service) recorded(
 
 // repeats reports whether the outcome is the one that ended the task's last lease.
 func repeats(stored *task.Task, outcome *task.Outcome) bool {
-	// An undone lease leaves the task with its previous token.
+	// OutcomeUnstarted undoes the lease, which gives the task its previous token back. A duplicate
+	// therefore has a higher token than the task.
 	if outcome.Kind == task.OutcomeUnstarted && stored.Token < outcome.Token {
 		return stored.State != task.Running
 	}
@@ -170,6 +180,8 @@ func repeats(stored *task.Task, outcome *task.Outcome) bool {
 	waiting := stored.State == task.Scheduled || stored.State == task.Pending
 	switch outcome.Kind {
 	case task.OutcomeComplete:
+		// A handler that completes after it was told of a graceful cancellation leaves its task
+		// cancelled, with the cancellation's own reason.
 		if stored.State == task.Cancelled {
 			cancellation := &stored.Cancellation
 			return cancellation.Delivered != 0 && stored.Reason == cancellation.Reason
@@ -240,8 +252,9 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
-// unreached returns the data of a snooze that did not reach the handler, or nil if there is none or
-// the cluster cannot record it.
+// unreached returns the Outcome.Data of a snooze for which the worker did not call the handler: the
+// worker's reason for that. It returns nil if there is no reason or the feature level is too low to
+// record one.
 func (s *Service) unreached(reason string) []byte {
 	if reason == "" || s.featureLevel() < task.LevelUnreached {
 		return nil
@@ -249,7 +262,8 @@ func (s *Service) unreached(reason string) []byte {
 	return []byte(message.Clip(reason))
 }
 
-// keyHold converts the hold of a snooze. It returns nil if there is none or the cluster cannot
+// keyHold converts a snooze's request to hold the task's fair key, which keeps the tasks with that
+// key from starting. It returns nil if there is no such request or the feature level is too low to
 // record it.
 func (s *Service) keyHold(in *pb.KeyHold) *task.KeyHold {
 	if in == nil || s.featureLevel() < task.LevelHolds {
@@ -280,8 +294,9 @@ func (s *Service) Snooze(
 	return &pb.SnoozeResponse{}, err
 }
 
-// releaseKind returns the outcome of a release. A cluster that cannot undo a lease records a plain
-// release.
+// releaseKind returns the kind of outcome for a release. unstarted means that the handler was never
+// called, so the lease can be undone as if it had not been granted. Below LevelUnstarted, that is
+// recorded as a plain release.
 func (s *Service) releaseKind(unstarted bool) task.OutcomeKind {
 	if unstarted && s.featureLevel() >= task.LevelUnstarted {
 		return task.OutcomeUnstarted
@@ -337,7 +352,8 @@ func unaryOutcome(id string, token uint64) (outcome task.Outcome, err error) {
 
 // finish records one outcome and returns the task's state after it.
 func (s *Service) finish(ctx context.Context, outcome task.Outcome) (task.State, error) {
-	// Look up the holder first, because the outcome ends the lease.
+	// The holder is the session that has the lease, or 0. Look it up first, because the outcome ends
+	// the lease.
 	holder := s.HolderOf(task.LeaseRef{ID: outcome.ID, Token: outcome.Token})
 	cmd := &task.Finish{Outcomes: []task.Outcome{outcome}}
 	result, err := node.Propose(ctx, s.node, cmd, true /* urgent */)
@@ -345,6 +361,8 @@ func (s *Service) finish(ctx context.Context, outcome task.Outcome) (task.State,
 		return task.None, err
 	}
 
+	// Update the dispatcher's record of the session's load. The request also shows that the worker is
+	// alive, so it renews the session.
 	if holder != 0 {
 		s.dispatch.reportedEarlier(holder, outcome.Kind)
 	}
