@@ -11,8 +11,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file has the part of a commit that writes the history of finished tasks. It adds chunks of
-// tasks and their index by ID, writes a tombstone for each deleted task, and trims.
+// This file has the part of a commit that writes the history of finished tasks. Each finished task
+// has a sequence number within its queue.
+//
+// A run is the tasks that one checkpoint adds to one queue's history, and is identified by its
+// first sequence number. It arrives as a task.HistoryChunk, and is stored as one or more chunks,
+// each of which is one value in the file. An index finds tasks by ID. Each index value locates the
+// tasks of one run that are in one group, which is a set of IDs that differ only in their low
+// groupBits bits.
+//
+// Deleting a single task does not rewrite its chunk. It adds a tombstone, which hides the task from
+// readers. Trimming deletes whole chunks that are past their retention.
 //
 // A queue's watermark is the sequence number below which its history is past its retention. Readers
 // ignore everything below the watermark, so a trim can delete that data over several commits.
@@ -22,6 +31,8 @@ func (w *writer) stageHistory(runs []task.HistoryChunk) error {
 	for i := range runs {
 		run := &runs[i]
 		w.locations = slices.Grow(w.locations, len(run.Tasks))
+
+		// stageChunk decides how many tasks fit in a chunk, and leaves those tasks in w.tasks.
 		for from := 0; from < len(run.Tasks); from += len(w.tasks) {
 			if err := w.stageChunk(run, from); err != nil {
 				return fmt.Errorf("history of queue %d: %w", run.Queue, err)
@@ -137,9 +148,9 @@ func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 	return nil
 }
 
-// trimBudget is how many chunks and tombstones one commit may delete, plus two for each that it
-// adds, so that deletion outpaces any load. Later commits delete the rest, which readers do not see
-// because they honour the watermark.
+// trimBudget is how many chunks and tombstones one commit may delete. The commit may delete two
+// more for each that it adds, so that deletion outpaces any load. Later commits delete the rest,
+// which readers ignore because it is below the watermark.
 const trimBudget = 2048
 
 // trims maps a queue number to its watermark, for queues that may still have chunks below the
@@ -190,8 +201,9 @@ func decodeMark(key, framed []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// trim writes the watermarks that moved, and deletes as much history below the watermarks in todo
-// as the budget allows. It returns the unfinished trims.
+// trim stores the new watermarks of the queues in moved, and deletes as much history as the budget
+// allows. todo has the watermark of every queue that may have history to delete, including those in
+// moved. trim removes the queues that it completes from todo, and returns todo.
 func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 	for _, trim := range moved {
 		key := markKey(trim.Queue)
@@ -276,7 +288,9 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 	return keys, nil
 }
 
-// trimIndex deletes the index values whose last location is in the chunk.
+// trimIndex deletes the index values whose last task is in a chunk that is being trimmed. One value
+// can locate tasks in several chunks of a run, so it must stay until the last of those chunks is
+// deleted.
 func (w *writer) trimIndex(chunk chunk) error {
 	for i := range chunk.count() {
 		group := uint64(chunk.id(i) >> groupBits)
@@ -320,6 +334,7 @@ func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]by
 // belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and
 // has a sequence number below before.
 func belowMark(key []byte, queue uint32, before uint64) bool {
+	// The key is a queue number of 4 bytes, followed by a sequence number of 8 bytes.
 	return len(key) == 12 &&
 		binary.BigEndian.Uint32(key) == queue &&
 		binary.BigEndian.Uint64(key[4:]) < before

@@ -15,11 +15,13 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Dir is the path of a data directory.
+// Dir is the path of a data directory. Its exported methods return the paths of the files in it.
+// Some of those files are markers, which record a fact by existing. An image is a copy of the state
+// file.
 type Dir string
 
 const (
-	tagName        = "ROWLOCK.TAG" // see Dir.own
+	tagName        = "ROWLOCK.TAG" // marks the directory as Rowlock's; see Dir.own
 	lockName       = "lock"
 	incomingName   = "incoming"
 	stateName      = "state.db"
@@ -136,7 +138,8 @@ func (d Dir) create() error {
 // enter. The caller must hold the directory's lock.
 func (d Dir) clean() error {
 	path := d.Incoming()
-	// A symbolic link may lead to another file system, from which files cannot be moved.
+	// Finished files are renamed from Incoming into the data directory, which works only within one
+	// file system. A symbolic link may lead to another file system, so it is removed.
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSymlink {
 		_ = os.Remove(path)
 	}
@@ -146,7 +149,7 @@ func (d Dir) clean() error {
 	rmdirErr := syscall.Rmdir(path)
 	if rmdirErr == nil || errors.Is(rmdirErr, fs.ErrNotExist) {
 		err = disk.Mkdir(path)
-	} else if err == nil { // it holds a program's files
+	} else if err == nil { // the directory has files that are not Rowlock's, so it must stay
 		_ = os.Chmod(path, 0o700) // some file systems have no modes
 	}
 	if err != nil {
@@ -176,8 +179,8 @@ func exists(path string) (bool, error) {
 // dirLock is the locked file of a data directory.
 type dirLock struct{ *os.File }
 
-// Close releases the lock. Closing the file is not enough, because a child process shares it
-// between fork and exec.
+// Close releases the lock. Closing the file is not enough: a child process that has been forked but
+// has not called exec yet shares the open file, and would keep the lock held.
 func (l *dirLock) Close() error {
 	unlockErr := syscall.Flock(int(l.Fd()), syscall.LOCK_UN)
 	return errors.Join(unlockErr, l.File.Close())
@@ -209,7 +212,8 @@ func lockDir(dir Dir) (*dirLock, error) {
 		_, _ = file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
 
-	// A socket remains if a server crashed, or if the directory is a copy.
+	// A socket file remains if a server crashed, or if the directory is a copy. This process has the
+	// lock, so no other server is using the socket.
 	for _, path := range []string{dir.Socket(), dir.DashboardSocket()} {
 		if isSocket(path) {
 			_ = os.Remove(path)
@@ -223,7 +227,8 @@ func lockDir(dir Dir) (*dirLock, error) {
 func InUse(dir string) bool {
 	file, err := os.Open(Dir(dir).Lock())
 	if err != nil {
-		// A process without free descriptors must not try to open the directory.
+		// Only a missing lock file shows that the directory is free. After any other error, such as a
+		// lack of file descriptors, report it as in use, so that the caller does not try to take it over.
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 
