@@ -64,8 +64,8 @@ func fromSQL(text string) string {
 // maxIssues is the maximum number of errors that are reported for one expression.
 const maxIssues = 3
 
-// describe formats compilation errors and their positions as a single line. After an unknown name,
-// it also lists the fields.
+// describe formats compilation errors and their positions as a single line. If the expression has
+// an unknown name, the error also lists the fields that a filter can use.
 func describe(issues *cel.Issues, text string) error {
 	var problems []string
 	listFields := false
@@ -78,6 +78,8 @@ func describe(issues *cel.Issues, text string) error {
 		message := strings.TrimSpace(issue.Message)
 		message = strings.TrimSuffix(message, " (in container '')")
 		message = strings.ReplaceAll(message, "undeclared reference to", "unknown name")
+
+		// The text that was replaced above occurs in CEL's message for an unknown name.
 		if message != issue.Message {
 			listFields = true
 		}

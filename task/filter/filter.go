@@ -11,10 +11,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A filter may be evaluated for millions of tasks, and CEL's interpreter would dominate such a
-// scan. An expression is therefore compiled twice. The terms that allow it become conditions, which
-// are Go functions (condition.go). The whole expression becomes a CEL program, which runs only if
-// the conditions do not determine the result.
+// A filter is an expression in CEL, the Common Expression Language. It may be evaluated for
+// millions of tasks, and CEL's interpreter would dominate such a scan. An expression is therefore
+// compiled twice. Its terms are the operands of its top-level && operators, and those that are
+// simple enough become conditions, which are Go functions (condition.go). The whole expression also
+// becomes a CEL program, which runs only if the conditions do not determine the result.
 //
 // This file compiles a Filter. judge.go evaluates it, and compile_error.go explains why an
 // expression does not compile.
@@ -26,8 +27,10 @@ const (
 	// costLimit is the maximum cost of one evaluation, in CEL's units: about one per step, and one
 	// per ten characters that a string function reads.
 	costLimit = 200_000
-	// maxPatterns is the expression length up to which regular expressions cannot exceed costLimit,
-	// given that the longest string field has about 4 KiB.
+	// maxPatterns is a length in bytes, not a number of patterns. In an expression of at most this
+	// length, the regular expressions cannot exceed costLimit, given that the longest string field has
+	// about 4 KiB. They can therefore run as conditions. In a longer expression they are left to CEL,
+	// which tracks their cost.
 	maxPatterns = 1 << 10
 	// maxDepth is the maximum nesting depth of an expression.
 	maxDepth = 50
@@ -44,15 +47,22 @@ type Filter struct {
 	quick conditions
 	// program evaluates the whole expression. It is nil if the filter selects all tasks.
 	program cel.Program
-	// mixed is program with mixedArithmetic. It is nil if the expression has no arithmetic, or if
-	// the conditions cover all of it.
+	// mixed is a variant of program that allows arithmetic between an integer and a double, which
+	// standard CEL rejects. It runs only after program has failed. It is nil if the expression has no
+	// arithmetic, or if the conditions cover all of it.
 	mixed cel.Program
 
-	needs      Part // the last part of a task that the expression refers to
+	// needs is how much of a task the expression reads. Each Part includes the earlier ones.
+	needs Part
+
 	readsError bool // the expression refers to a task's error message
 
-	searches map[string]textSearch   // the searches in the expression, by their text
-	readable func(queue string) bool // see RestrictSearch
+	// searches has the parsed argument of each call of search() in the expression, by its text.
+	searches map[string]textSearch
+
+	// readable reports whether search() may read the contents of a queue's tasks, and not only their
+	// metadata. If it is nil, all queues are readable. RestrictSearch sets it.
+	readable func(queue string) bool
 }
 
 // Compile compiles a boolean expression. An empty expression selects all tasks. Errors give the
@@ -61,7 +71,8 @@ func Compile(text string) (*Filter, error) { return compile(text, true /* strict
 
 // Stored compiles an expression that some version of this package has already accepted. Unlike
 // Compile, it allows comparisons with unknown state and reason names, so that a stored filter keeps
-// its meaning, and the extra length that OfPlan adds.
+// its meaning. It also skips Compile's check of the length, because OfPlan can add a term to an
+// accepted expression.
 func Stored(text string) (*Filter, error) { return compile(text, false /* strict */) }
 
 // String returns the text of the expression.
@@ -75,8 +86,8 @@ func (f *Filter) NeedsPayload() bool {
 	return f != nil && (f.needs == Payload || len(f.searches) > 0)
 }
 
-// ReadsContents reports whether the expression refers to payloads or error messages. Searches do
-// not count: see RestrictSearch.
+// ReadsContents reports whether the expression refers to payloads or error messages. Calls of
+// search() do not count, because RestrictSearch can limit them to metadata.
 func (f *Filter) ReadsContents() bool {
 	return f != nil && (f.needs == Payload || f.readsError)
 }
@@ -139,7 +150,8 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 func parseBoolean(env *cel.Env, text string) (*cel.Ast, error) {
 	ast, issues := env.Parse(text)
 	if issues.Err() == nil {
-		// The type checker has no limit of its own, so this check must precede it.
+		// The types in an expression can grow very large, and CEL's type checker has no limit on its
+		// work. Such an expression must be rejected before it reaches the checker.
 		if err := checkTypeGrowth(ast.NativeRep().Expr()); err != nil {
 			return nil, err
 		}

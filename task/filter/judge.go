@@ -16,6 +16,12 @@ import (
 //  3. Decide applies the slow conditions and then, if the result is still open, the CEL program.
 //
 // Match runs the last two stages for a caller that already has the task.
+//
+// A condition is a term of the expression that has been compiled to a Go function. Quick conditions
+// normally take microseconds, and slow ones have no time bound. A Part says how much of a task has
+// been read: its Outline, the Whole task without the payload, or the Payload too. A task.Sort is
+// not an ordering. It describes the live tasks that have the same queue, kind, state and priority,
+// and that either all have failed before or all have not.
 
 // Judge evaluates a filter for one task after another, at a fixed time. It is not safe for
 // concurrent use.
@@ -106,7 +112,8 @@ func (j *Judge) Asks(part Part) bool {
 	return part == Whole && conditions.search != ""
 }
 
-// Sure reports whether May alone determines the result, without the payload.
+// Sure reports whether a task is certain to match once it has passed May for the parts before
+// Payload. The caller then needs neither the payload nor Decide.
 func (j *Judge) Sure() bool { return j.decided() && j.filter.quick.search == "" }
 
 // decided reports whether a task matches if May holds for all its parts.
@@ -157,13 +164,15 @@ func (j *Judge) reset(candidate *task.Task) {
 	subject.failed = false
 	subject.exact = false
 	subject.rounded = false
-	subject.form = no
+	subject.form = no // the payload's form has not been computed yet
 	subject.steps = 0
 	subject.stopErr = nil
 }
 
-// evaluate evaluates the whole expression with CEL. The types of its numbers may be the cause of a
-// failure, so a failed evaluation is repeated up to twice with other rules for them.
+// evaluate evaluates the whole expression with CEL. CEL is strict about integers and doubles, but
+// JSON does not distinguish them, so an evaluation can fail only because of the types of its
+// numbers. A failed evaluation is therefore repeated up to twice, with more lenient rules for
+// numbers.
 func (j *Judge) evaluate() (bool, error) {
 	subject := &j.subject
 	defer subject.endEvaluation()
@@ -177,7 +186,8 @@ func (j *Judge) evaluate() (bool, error) {
 		result, _, err = j.filter.program.Eval(subject)
 	}
 
-	// Standard CEL has no arithmetic between an integer and a double; see arithmetic.go.
+	// Standard CEL has no arithmetic between an integer and a double. Try the program that allows it
+	// (arithmetic.go), with the payload's integers exact again.
 	if err != nil && j.filter.mixed != nil && subject.stopErr == nil && !tooCostly(err) {
 		subject.rounded = false
 		result, _, err = j.filter.mixed.Eval(subject)
