@@ -11,10 +11,14 @@ import (
 // wait or child. When the task runs again, the handler finds its earlier results there. The
 // commands are in journal_command.go, and journal_write.go applies a worker's writes.
 //
-// A journal is never decoded into structs. The types journal and entry are views of its stored
-// bytes, with accessors for the fields. A view aliases the arena, and any change of the task's cold
-// fields can move those bytes. The functions that resize a journal therefore return the new view,
-// and callers keep an entry's offset instead of the entry.
+// A journal is never decoded into structs. It is stored among the task's cold fields, the optional
+// fields that are encoded together as one item of the arena, which is the machine's allocator for
+// bytes. The types journal and entry are views of those bytes, with accessors for the fields. Any
+// change of the cold fields can move the bytes and invalidate a view. The functions that resize a
+// journal therefore return the new view, and callers keep an entry's offset instead of the entry.
+//
+// An entry's value is inline if it is stored in the entry, external if it is stored in a record of
+// its own, and omitted if it exceeded a limit and was not stored.
 //
 // This file has the layout of journals and entries, the functions that add, change and remove
 // entries, and the accounting for the limits.
@@ -51,7 +55,7 @@ const (
 	EntrySignal
 	EntryChild
 	EntryRace    // requires LevelStepRules
-	EntryMessage // likewise
+	EntryMessage // requires LevelStepRules
 
 	entryKindCount
 )
@@ -87,8 +91,10 @@ const (
 	journalValueBytes = 12
 	// journalWrittenAt is a Time: when a worker last added or changed an entry.
 	journalWrittenAt = 16
-	// journalWriterStart is a Time: the start of the last lease that added or changed an entry
-	// without JournalWrite.ConfirmsFailures.
+	// journalWriterStart is a Time: the start of the last lease that added or changed an entry without
+	// JournalWrite.ConfirmsFailures. Such a worker does not say which failed entries its handler has
+	// acted on, so all failures that ended before this time count as acted on, and a retry no longer
+	// undoes them.
 	journalWriterStart = 24
 	// journalFurthest is a uint32: the number at which the handler last reached a new entry or saved
 	// a checkpoint.
@@ -199,7 +205,7 @@ const (
 	entryLen = 32
 
 	entrySum     = 36 // uint32: the CRC-32C of the value
-	entryReached = 40 // uint32: see entry.position
+	entryReached = 40 // uint32: the order in which the handler reached it; see entry.position
 
 	entryHeader = 44 // the size of the fixed fields
 )
@@ -212,15 +218,18 @@ const (
 	entryExternal
 	// entryOmitted: the value did not fit in the journal.
 	entryOmitted
-	// entryReopened: a retry wants this failed step to run again. For a child, see
-	// Machine.undoChildFailure.
+	// entryReopened: a retry wants this failed step to run again. Machine.undoChildFailure also uses
+	// the flag for the entry of a child.
 	entryReopened
-	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal
-	// or message, the candidates of a race, plainSleep, a checkpoint's save number, or the beginning
-	// of a step's error text, which the history keeps even if the error's detail is large.
+	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
+	// kind of the entry. A signal or message has its envelope, which is its delivery metadata. A race
+	// has its candidates, which are the entries that it waits for. A sleep can have plainSleep, and a
+	// checkpoint its save number. A failed step has the beginning of its error text, which the history
+	// keeps even if the error's detail is large.
 	entryExtended
 
-	// The remaining bits hold an entryMark.
+	// The remaining bits hold an entryMark, which adds detail to the state, for example that a
+	// cancellation interrupted the entry.
 	entryMarkShift = 5
 	entryMarkBits  = 7 << entryMarkShift
 )
@@ -350,7 +359,8 @@ func (e entry) detailLen() int {
 	return int(min(e.ref()&math.MaxUint32, uint64(e.valueLen())))
 }
 
-// refRun is set in the ref of a step whose failure was written with JournalWrite.Run.
+// refRun is set in the ref of a step whose failure was written with JournalWrite.Run. That option
+// means that the worker retries the step itself, and the handler sees only the final failure.
 const refRun = 1 << 32
 
 func (e entry) failedInRun() bool {
@@ -588,7 +598,8 @@ func (u journalUsage) admits(limits *bounds, name string, value []byte) bool {
 	return u.fits(limits, entryHeader+len(name), len(value))
 }
 
-// fits is admits for an entry of a given size without its value.
+// fits reports whether one more entry fits in the journal. size is the length of the entry without
+// its value, and valueSize is the length of the value.
 func (u journalUsage) fits(limits *bounds, size, valueSize int) bool {
 	return u.entries < limits.journalEntries &&
 		u.bytes+size <= maxJournalBytes &&

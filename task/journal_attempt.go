@@ -6,9 +6,14 @@ import (
 	"strings"
 )
 
-// A step with its own retries writes each failed attempt but the last with JournalWrite.Attempt.
-// Such a failure is recorded and counted like that of a task, but leaves the task's attempts alone.
-// The last error goes to the handler, and counts only if it fails the task.
+// A step can have its own retries, which are separate from the attempts of its task. When such a
+// step fails and will be retried, the worker writes the failure with the number of the step's
+// attempt in JournalWrite.Attempt. The failure is added to the task's errors and to the failure
+// statistics, but does not use up one of the task's attempts. The step's final error is returned to
+// the handler instead, and is counted only if the handler then fails the task.
+//
+// The attempt's number is stored in the ref of the step's journal entry, a 64-bit field whose
+// meaning depends on the kind of the entry.
 
 // MaxStepAttempt is the highest number of a step's attempt.
 const MaxStepAttempt = 1<<(64-refAttemptShift) - 1
@@ -34,8 +39,8 @@ func (e entry) attempt() uint32 {
 	return uint32(e.ref() >> refAttemptShift)
 }
 
-// Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is at the start
-// of the error.
+// Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is part of the
+// error text, as in "attempt 2 failed: timeout".
 const (
 	attemptStart = "attempt "
 	attemptEnd   = " failed: "
@@ -63,6 +68,8 @@ func CutAttemptPrefix(text string) (attempt uint32, rest string) {
 
 // recordStepAttempt adds the failed attempt in a write to the task's errors and to the counts.
 func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite) {
+	// The circuit breaker looks at the task's previous error, so it must be told before the new error
+	// is added.
 	m.breakers.noteFailure(m, rec, write.Attempt == 1, string(write.Value))
 
 	cold := m.coldOf(rec)
@@ -76,13 +83,21 @@ func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite)
 		StepAttempt: write.Attempt,
 	})
 	m.detailOf(rec).trim(&cold)
+
+	// The failure streak is the queue's count of recent failures, which shows an outage. An attempt
+	// that asked for its own retry delay does not extend the streak.
 	if !write.DelayRequested {
 		m.extendStreak(rec, &cold)
 	}
 	m.setCold(rec, cold)
 
+	// The handler has reached this step, so the step is no longer listed as missed. Then update the
+	// index that summarizes live tasks, which records whether a task has failed.
 	m.noteReached(rec, write.Name)
 	m.updateSummary(slot, rec, rec.state)
+
+	// Count the failure for the worker's session, for any bulk operation that is trying this task as a
+	// canary, for the queue, and in the activity history.
 	m.countFailure(rec)
 	m.failCanary(rec, canaryAttemptFailed)
 	m.countQueueFailure(rec)
@@ -140,8 +155,9 @@ func (t *ImportedTask) errorLevel() uint32 {
 	return BaseLevel
 }
 
-// LimitTo is NewTask.LimitTo, and also removes the errors of steps below LevelStepAttempts, and
-// Started below levelCarriedKeys.
+// LimitTo removes what a cluster at the given feature level cannot store. Besides calling
+// NewTask.LimitTo, it removes the errors of steps below LevelStepAttempts, and clears Started below
+// levelCarriedKeys.
 func (t *ImportedTask) LimitTo(level uint32) {
 	t.Started = t.Started && level >= levelCarriedKeys
 	t.NewTask.LimitTo(level)

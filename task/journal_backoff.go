@@ -8,9 +8,13 @@ import (
 	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
-// A step that waits for its retry has two entries: its failure, and a sleep named "NAME (retry)",
-// which is its backoff. The write that records the step's result or its final failure removes both.
-// A sleep with such a name is a backoff unless its worker said otherwise.
+// A step that waits for its retry has two journal entries: its failure, and a sleep named "NAME
+// (retry)", which is its backoff. The write that records the step's result or its final failure
+// removes both.
+//
+// A handler can also give an ordinary sleep such a name. Its worker then sets
+// JournalWrite.PlainSleep, and the entry is stored with the extension plainSleep. Any other sleep
+// with such a name is a backoff.
 
 // plainSleep is the extension of a sleep that is named like a backoff, but is not one.
 const plainSleep = "p"
@@ -87,8 +91,10 @@ func (j journal) retries() (retries []stepRetry) {
 	return retries
 }
 
-// activeRetries returns the retries of the steps that the handler has not missed. A missed step
-// keeps its entries, because a later deploy may reach it again, but nothing is retrying it.
+// activeRetries returns the retries of the steps that the handler still runs. A step is missed if
+// the handler suspended or completed without reaching it, for example because a deploy removed the
+// step. A missed step keeps its entries, because a later deploy may reach it again, but nothing is
+// retrying it.
 func (c *cold) activeRetries() []stepRetry {
 	retries := c.journal.retries()
 	if len(retries) == 0 {
@@ -141,8 +147,9 @@ func (c *Retry) apply(m *Machine) Result {
 	})
 }
 
-// retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps
-// and waits continue: the handler suspends on them again after it has run the steps.
+// retryNow retries a task at an operator's request. It also ends the backoffs of the task's steps,
+// so that those steps run at once. Other sleeps and waits continue: the handler suspends on them
+// again after it has run the steps.
 func (m *Machine) retryNow(slot slot, rec *record) Code {
 	waitsForParents := rec.state == Blocked && !m.isSuspended(rec)
 	if rec.state == Running || waitsForParents || !m.retriesStep(rec) {

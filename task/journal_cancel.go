@@ -14,6 +14,10 @@ import (
 //  3. The task is cancelled when its handler completes (endCompensated), or when the deadline
 //     passes (cancelAlarm).
 //
+// To interrupt an entry is to record it as cancelled with markInterrupted, which is how the handler
+// learns of the cancellation. The time until the deadline is the grace period. A suspension is
+// shielded if the worker has asked that it not be interrupted.
+//
 // A task that has nothing to compensate is cancelled at once. The state of a cancellation is part
 // of stepState (journal_state.go).
 
@@ -83,7 +87,8 @@ func (c *Cancel) apply(m *Machine) Result {
 }
 
 // requestCancellation records a graceful cancellation. A second request can only bring the deadline
-// forward.
+// forward. It records nothing for a dead letter or for a task that cannot have done any work, and
+// offerCancellation then cancels such a task at once.
 func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadline Time) {
 	steps := m.stepStateOf(rec)
 	extra := m.tasks.extra(rec)
@@ -94,6 +99,9 @@ func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadli
 	}
 
 	m.touch(slot, rec)
+
+	// The running attempt began without knowing of the cancellation. Remember its token for
+	// cancelIfUncompensated, and have its worker notified.
 	if rec.state == Running && steps.cancel.Reason == NoReason && m.level >= LevelRun {
 		steps.unaware = extra.token
 		m.effects.Cancelling = append(m.effects.Cancelling, StopRequest{
@@ -102,6 +110,8 @@ func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadli
 		})
 	}
 
+	// The first request determines the reason. From here on, the cancellation's deadline ends the
+	// task, so its give-up deadline is dropped.
 	steps.cancel.Reason = first(steps.cancel.Reason, why)
 	steps.cancel.At = deadline
 	m.setStepState(rec, &steps)
@@ -118,7 +128,9 @@ func (m *Machine) mayHaveUnrecordedStep(rec *record) bool {
 	return m.level >= LevelRun && m.tasks.extra(rec).started != 0
 }
 
-// noteSteps remembers that an attempt has started a step, unless the journal shows that.
+// noteSteps remembers that an attempt has started a step. The step may have had an effect without
+// being recorded, so a later cancellation must let the handler compensate. Nothing needs to be
+// remembered if a worker has already written to the journal.
 func (m *Machine) noteSteps(slot slot, rec *record) {
 	steps := m.stepStateOf(rec)
 	if m.level < LevelKnownSteps || steps.usedSteps {
@@ -155,8 +167,9 @@ func (m *Machine) offerCancellation(slot slot, rec *record) {
 	}
 }
 
-// windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns
-// false if the task is not being cancelled gracefully.
+// windDown hastens the delivery of a requested cancellation. It interrupts the waits of a suspended
+// task, and makes a scheduled task pending, so that either runs again soon. It returns false if the
+// task is not being cancelled gracefully.
 func (m *Machine) windDown(slot slot, rec *record) bool {
 	steps := m.stepStateOf(rec)
 	switch {
@@ -194,9 +207,10 @@ func (m *Machine) setShielded(rec *record, shielded bool) {
 // Interrupting such a step would skip the compensation. The reaction counts as over once the
 // handler has saved a checkpoint, or has begun and completed a sleep or a wait for a signal.
 //
-// The function ignores failures that were written with JournalWrite.Run, and the entries in the
-// sorted list ignored. If run is set, the next step has Run, and failed children and timeouts are
-// ignored too.
+// The function ignores the entries in the sorted list ignored. It also ignores failures that were
+// written with JournalWrite.Run, which marks a step whose retries the handler does not see. run
+// says that the next step has that option, in which case failed children and timeouts are ignored
+// too.
 func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 	// Find the latest point that ends a reaction, as a position and as a time.
 	var reached uint32
@@ -229,8 +243,10 @@ func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 	return false
 }
 
-// interruptsStep reports whether a cancellation is to be delivered in place of the step that a
-// change writes.
+// interruptsStep reports whether the step that a worker is writing is to be recorded as
+// interrupted, which delivers the cancellation. A step that the worker has stopped while it was
+// running is always interrupted, even after the delivery. Any other step is interrupted only if the
+// cancellation is still undelivered and the step cannot be part of a compensation.
 func (m *Machine) interruptsStep(rec *record, change *change) bool {
 	cancel := m.stepStateOf(rec).cancel
 	if change.Stopped && cancel.Reason != NoReason {
@@ -315,8 +331,8 @@ func (m *Machine) noteDelivery(rec *record) {
 	}
 }
 
-// abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0
-// gives it no time.
+// abandonGracefully has the next Tick cancel the child task of an entry, as abandon does, but gives
+// the child until a deadline to compensate. A deadline of 0 gives it no time.
 func (m *Machine) abandonGracefully(parent *record, entry entry, deadline Time) {
 	child := m.liveChild(parent, entry)
 	if child != nil && deadline != 0 && entry.state() == EntryPending {
@@ -380,12 +396,15 @@ func (m *Machine) cancelIfUncompensated(slot slot, rec *record, final bool) bool
 // requested cancellation.
 func (m *Machine) delayWithinGrace(rec *record, delay Duration) Duration {
 	if cancel := m.stepStateOf(rec).cancel; cancel.requested() && cancel.At != 0 {
+		// Wait for at most a quarter of the remaining grace period, and never for 0.
 		return min(delay, max((cancel.At-m.now)/4, 1))
 	}
 	return delay
 }
 
-// dropPassedDeadline lets a retried dead letter finish its compensation.
+// dropPassedDeadline clears the deadline of a cancellation if it has passed. It is for a dead
+// letter that is retried: the expired deadline would otherwise end the task before it could finish
+// its compensation.
 func (m *Machine) dropPassedDeadline(rec *record) {
 	if steps := m.stepStateOf(rec); steps.cancel.At != 0 && steps.cancel.At <= m.now {
 		steps.cancel.At = 0

@@ -8,9 +8,10 @@ import (
 )
 
 // stepState is what a task remembers about its steps besides the journal. It holds what must
-// outlive the entries that caused it, because checkpoints and repairs remove entries. It is a cold
-// field that is decoded only when it is needed. Its strings and slices alias the encoding, so they
-// are valid only until the task changes.
+// outlive the entries that caused it, because entries can be removed: a handler's checkpoint can
+// forget earlier entries, and an operator can repair the journal. It is one of the task's cold
+// fields, which are kept encoded, and is decoded only when it is needed. Its strings and slices
+// alias the encoding, so they are valid only until the task changes.
 //
 // Invariant: the zero value is not stored, and the fields that a later feature level added are
 // encoded only if one of them, or a later one, is set. A state therefore has one encoding, which is
@@ -20,8 +21,8 @@ type stepState struct {
 	// A rerun has the original's prefix, so that a service recognizes a repeated step.
 	keyPrefix string
 
-	// iterations tells the passes of a loop apart, whose steps have the same names but need different
-	// keys.
+	// iterations counts the passes of the handler's loops. The steps of each pass have the same names,
+	// so the count is part of their idempotency keys, to make the keys differ.
 	iterations iterationTable
 
 	// replaced has the key prefixes of the children that a repair removed, for the children that take
@@ -36,13 +37,14 @@ type stepState struct {
 	// not a dead letter, it has an alarm.
 	cancel Cancellation
 
-	// baseline is the number of attempts before the last progress, which do not count towards the
-	// limit. For example, a task that allows 3 attempts and records a step in attempt 3 has the
-	// baseline 2, and may run until attempt 5.
+	// baseline is the number of attempts before the task last made progress, such as completing a
+	// step. Those attempts do not count towards the limit. For example, a task that allows 3 attempts
+	// and records a step in attempt 3 has the baseline 2, and may run until attempt 5.
 	baseline uint16
 
-	// undone means that a child failure that the current lease saw has been undone; see
-	// Machine.undoChildFailure. Invariant: it is set only while the task is running.
+	// undone means that the running handler may have seen the failure of a child, and that this
+	// failure has since been undone in the journal; see Machine.undoChildFailure. Invariant: it is set
+	// only while the task is running.
 	undone bool
 
 	// repeats means that a checkpoint has forgotten entries without changing its value. New entries
@@ -57,14 +59,20 @@ type stepState struct {
 	// finished task has it.
 	compensated bool
 
-	// If the current run was started for messages, held is their number and heldUpTo is their highest
-	// origin. They show whether the run has received any of them; see Machine.keepForMessages.
+	// A task whose handler completes without receiving all its messages can be run again for them; see
+	// Machine.keepForMessages. held is the number of messages that were waiting when the current run
+	// began, or 0 if the run was not started for messages. heldUpTo is the highest entry.origin, or
+	// order of arrival, among those messages.
+	//
+	// If all those messages are still waiting when the handler completes, the task would run again
+	// forever, so it fails instead.
 	held, heldUpTo uint32
 
 	// These fields require LevelRun.
 
-	// unaware is the token of the lease during which the cancellation was requested. That attempt may
-	// have had an unrecorded effect.
+	// unaware is the token of the lease during which the cancellation was requested. That attempt
+	// began without knowing of the cancellation, and may have had an effect that the journal does not
+	// show. If it fails, the task therefore runs again to compensate.
 	unaware uint64
 	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead
 	// letter has it.
@@ -78,8 +86,9 @@ type stepState struct {
 	// requires LevelStepRepairs.
 	missed nameList
 
-	// onlyRepeatedSaves means that the last lease that changed the journal did so only with repeated
-	// saves; see change.repeatsSave. It requires levelRepeatedSaves.
+	// onlyRepeatedSaves means that the last lease that changed the journal only saved checkpoints
+	// again, without getting further than an earlier attempt; see change.repeatsSave. It requires
+	// levelRepeatedSaves.
 	onlyRepeatedSaves bool
 }
 
@@ -211,12 +220,14 @@ func (m *Machine) setStepState(rec *record, steps *stepState) {
 // same entries could fail forever.
 func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 	extra := m.tasks.extra(rec)
-	before := extra.attempt // the attempts that have ended
+
+	// The attempt that is running has not ended, so it is not part of the baseline.
+	endedAttempts := extra.attempt
 	if rec.state == Running {
-		before -= min(before, 1)
+		endedAttempts -= min(endedAttempts, 1)
 	}
 
-	nothingToRestart := extra.failures == 0 && before == 0
+	nothingToRestart := extra.failures == 0 && endedAttempts == 0
 	if m.level < LevelStepRules || nothingToRestart {
 		return
 	}
@@ -224,7 +235,7 @@ func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 		return
 	}
 
-	m.setBaseline(rec, before)
+	m.setBaseline(rec, endedAttempts)
 	m.resetFailures(rec)
 	m.updateSummary(slot, rec, rec.state)
 }
@@ -346,7 +357,8 @@ func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
 	m.armCancellation(rec.id, steps.cancel)
 }
 
-// describeSteps copies the fields that a view of a task shows. t.Reason must be set.
+// describeSteps fills in the fields of t that come from the task's stepState and journal. t.Reason
+// must already be set.
 func (t *Task) describeSteps(cold *cold) {
 	steps := cold.stepState()
 	t.KeyPrefix = strings.Clone(steps.keyPrefix)
@@ -362,7 +374,9 @@ func (t *Task) describeSteps(cold *cold) {
 		t.StepRetryAt = nextRetry(retries)
 	}
 
-	if t.Journal.Total == 0 { // no reader will add a page
+	// The iterations normally come with a page of the journal. No page is read for an empty journal,
+	// so they are set here.
+	if t.Journal.Total == 0 {
 		t.Journal.Iterations = steps.iterations.list()
 	}
 
