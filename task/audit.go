@@ -15,8 +15,14 @@ import (
 // and AuditGroup covers several.
 //
 // The records form a hash chain. Each is stored with the hash of its predecessor, so that
-// VerifyAudit detects a record that was changed or omitted. audit_reserve.go drops the oldest
-// records at the limits of the log.
+// VerifyAudit detects a record that was changed or omitted.
+//
+// At the limits of the log, the oldest records leave the chain. One busy team could thus push out
+// the records of all others, so a record whose team uses little of the log moves to a second list,
+// the reserve. The reserve has gaps and cannot be chained. Instead, each change to it adds a seal
+// to the chain, which is a record with a digest of the reserve. audit_reserve.go implements this.
+//
+// A record's scope is its Team and Queues, which are stored after the hashed fields.
 
 // AuditNote describes who performed which action. Reason is truncated to 1 KiB and the other fields
 // to 256 bytes. From LevelAuditTargets on, Target may have 16 KiB.
@@ -28,9 +34,12 @@ type AuditNote struct {
 	Reason  string
 	Outcome string // result of an action that has no command
 
-	// Team is charged for the record, and Queues lists the queues that a reader other than an
-	// administrator must have to see it. They require Machine.SupportsTeams. The record's hash omits
-	// them, so that earlier versions can verify it.
+	// Team is the team whose share of the log the record counts against. Queues lists, in the format
+	// of a Team, the queues that a reader other than an administrator must have access to in order to
+	// see the record.
+	//
+	// Both fields require Machine.SupportsTeams. The record's hash omits them, so that earlier
+	// versions can verify the hash.
 	Team, Queues Team
 }
 
@@ -88,7 +97,7 @@ type audit struct {
 	saved   uint64            // lower sequences are in the state file or in a pending checkpoint
 	deleted []uint64          // dropped sequences that must be deleted from the state file
 
-	held   map[Team]int // cost of the entries, by team
+	held   map[Team]int // the sum of auditEntry.cost over entries, by team
 	cost   int          // the sum of held
 	kept   []keptEntry  // the reserve, oldest first; see audit_reserve.go
 	scopes uint64       // the sum of scopeHash over entries and kept
@@ -101,11 +110,12 @@ type auditEntry struct {
 	hashed    int    // length of the part of value that the record's hash covers
 	team      Team
 	scopeHash uint64 // covers the record's team and queues in the state hash; 0 if it has none
-	seal      bool   // the record is a seal; see audit_reserve.go
+	seal      bool   // the record is a seal, which has a digest of the reserve
 }
 
 // newAuditEntry returns the entry for a record and its stored value.
 func newAuditEntry(record *AuditRecord, value []byte) auditEntry {
+	// The hash covers neither the scope nor the byte that ends a record in the reserve.
 	scope := record.appendScope(nil)
 	entry := auditEntry{
 		at:     record.Time,
@@ -164,6 +174,7 @@ func (c *Audited) apply(m *Machine) Result {
 	setting, ok := Inner(c.Command).(setting)
 	noOp := ok && setting.isNoOp(m)
 
+	// A command that changes a schedule reads m.action to note who made the change and why.
 	m.action = &c.Note
 	result := m.execute(c.Command)
 	m.action = nil
@@ -386,8 +397,9 @@ func (n *AuditNote) read(r *reader) {
 	n.Outcome = r.string()
 }
 
-// appendScope appends the team and queues, if there are any. They start with a zero byte, which is
-// not an opcode.
+// appendScope appends the team and queues, if there are any. In an Audited, either the scope or the
+// wrapped command can follow the note. The scope starts with a zero byte, which is not an opcode,
+// so that a reader can tell them apart.
 func (n *AuditNote) appendScope(b []byte) []byte {
 	if n.level() == BaseLevel {
 		return b
@@ -544,7 +556,8 @@ func (c *AuditGroup) level() uint32   { return max(LevelAuditGroup, c.Note.level
 func (*AuditGroup) creates() creation { return creation{} }
 func (*AuditGroup) needs(*needWalk)   {}
 
-// apply does nothing; see auditGroup.observe.
+// apply does nothing, because the record depends on the results of the following commands.
+// auditGroup.observe collects those results and adds the record.
 func (*AuditGroup) apply(*Machine) Result { return Result{} }
 
 func (c *AuditGroup) encode(b []byte) []byte {

@@ -15,9 +15,14 @@ import (
 //  4. Frozen returns the checkpoint, which the machine's owner writes to the state file.
 //  5. Shed evicts payloads that are now on disk, and Committed ends the checkpoint.
 //
-// dirtySet tracks the changes, and explains why the checkpoint stays consistent.
+// A generation is the set of changes between two calls of Freeze. While the frozen generation is
+// captured and written, new changes go to the current generation. A task of the frozen generation
+// is captured before it changes again, so the checkpoint describes a single moment.
+//
+// In the state file, tasks are stored apart from everything else, such as queues and sessions,
+// which is stored as Records. To evict a payload is to free its copy in memory once it is on disk.
 
-// Record is a record to write. A nil Value deletes it.
+// Record is a key and value to write to the state file. A nil Value deletes the key.
 type Record struct {
 	Kind  Kind
 	Key   []byte
@@ -31,9 +36,10 @@ type TaskChange struct {
 	Payload     []byte
 	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
 
-	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this
-	// new task. Payload is then nil. That task is also in the checkpoint, so the payload must be
-	// copied before the checkpoint changes it.
+	// PayloadFrom, unless it is 0, is another task whose payload in the state file must be copied to
+	// this new task, and Payload is then nil. A failure task gets the failed task's payload in this
+	// way. The source task is also in the checkpoint, so its payload must be copied before the
+	// checkpoint changes or deletes it.
 	PayloadFrom ID
 }
 
@@ -99,7 +105,7 @@ type dirtySet struct {
 
 	// The tasks that have changed in the current generation.
 	tasks        []slot       // a slot may have been freed or reused
-	hashed       int          // length of the prefix of tasks that has been hashed
+	hashed       int          // tasks[:hashed] have been included in the state hash
 	changedAgain series[slot] // tasks that changed again after they were hashed
 	removed      []ID         // tasks that are in the state file but no longer in memory
 	reimported   []ID         // imported tasks, which may be live although they are in removed
@@ -119,7 +125,10 @@ type dirtySet struct {
 	captured  series[TaskChange] // moved to cp.Tasks by Frozen
 	sorted    bool               // Frozen has completed cp
 	unshed    int                // number of leading tasks in cp that Shed has not examined yet
-	dormant   []ID               // cp's tasks whose payloads and values are always evicted
+
+	// dormant lists the tasks in cp that sleep or wait for a signal, and are not due soon. Shed evicts
+	// their payloads and journal values regardless of the memory budget.
+	dormant []ID
 
 	// The memory that copyBytes allocates from.
 	chunk  []byte   // current chunk
@@ -175,7 +184,8 @@ func (d *dirtySet) newChunk(size int) {
 	d.chunks = append(d.chunks, d.chunk)
 }
 
-// touch marks a task for saving and rehashing. It must be called before any change to the task.
+// touch marks a task as changed, so that the next checkpoint saves it and its part of the state
+// hash is computed again. It must be called before any change to the task.
 func (m *Machine) touch(slot slot, rec *record) {
 	m.lastChanged = rec.id
 	m.meter.noteTask(slot)
@@ -186,6 +196,8 @@ func (m *Machine) touch(slot slot, rec *record) {
 		m.capture(rec)
 	}
 
+	// A task is in dirty.tasks only once per generation. If it has been hashed since it was added, a
+	// further change needs another list to get it hashed again.
 	hashedSinceChange := rec.gen == dirty.gen && rec.flags&flagRehash == 0
 	if hashedSinceChange {
 		dirty.changedAgain.push(slot)
@@ -344,7 +356,7 @@ func (m *Machine) capture(rec *record) {
 	if rec.flags&flagJournal != 0 && m.isDormant(rec) {
 		dirty.dormant = append(dirty.dormant, rec.id)
 	}
-	rec.gen = 0
+	rec.gen = 0 // the task has no uncaptured change
 	dirty.captured.push(change)
 }
 
@@ -356,7 +368,9 @@ func (d *dirtySet) last() []byte {
 	return nil
 }
 
-// keepLast saves the length of the current chunk in chunks.
+// keepLast stores d.chunk as the last element of d.chunks. Appending to d.chunk does not update the
+// length of that element, so this is needed before d.chunk is replaced by another generation's
+// chunk.
 func (d *dirtySet) keepLast() {
 	if n := len(d.chunks); n > 0 {
 		d.chunks[n-1] = d.chunk

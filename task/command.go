@@ -4,7 +4,16 @@ package task
 // the cluster. Other subjects declare their own, such as hold_command.go. command_encode.go has the
 // encodings, and apply.go applies the commands of a log entry.
 //
-// Each command returns a Result. Items and codes in the comments below refer to that result.
+// Each command returns a Result, which has a Code for the whole command and often an Item for each
+// task. A comment such as "Items[i] = {ID, Code, State}" lists the fields that are set in the item
+// for the command's i-th task.
+//
+// The proposer is the code on the leader that builds a command and submits it to the log. Applying
+// a command cannot read the history of finished tasks, which is on disk, so the proposer looks up
+// what is needed and puts it in the command. If that lookup is out of date when the command is
+// applied, the code is ResolveAgain, and the proposer repeats the lookup.
+//
+// A field that "requires" a level may be set only once the cluster has reached that feature level.
 
 // Time is microseconds since the Unix epoch. Zero means not set.
 type Time = int64
@@ -15,7 +24,9 @@ type Duration = int64
 // Command is a state change that is proposed through the log. opcode.go lists all command types.
 //
 // A command describes itself with these methods, which have no defaults, so that the compiler
-// reports an omission. It may also implement predictable, setting or deferring.
+// reports an omission. It may also implement three optional interfaces: predictable if its
+// Footprint can be exact, setting if it may request what is already in effect, and deferring if
+// later Ticks make its changes.
 type Command interface {
 	opcode() opcode
 	encode(b []byte) []byte
@@ -28,7 +39,8 @@ type Command interface {
 	// creates returns what the command creates if it is accepted, as far as its fields tell.
 	creates() creation
 
-	// needs yields what the command would add to quotas; see Machine.QuotaNeeds.
+	// needs reports to w what the command would add to the use of quotas, so that the leader can check
+	// the quotas before it proposes the command; see Machine.QuotaNeeds.
 	needs(w *needWalk)
 
 	// apply changes the state. Its behavior at a released feature level is frozen.
@@ -130,7 +142,7 @@ type NewTask struct {
 	Require      []Label  // labels that the worker must have, sorted by key
 	MaxWait      Duration // longest debounce after the first enqueue; 0 is unlimited
 
-	Ref             string // its name in a graph
+	Ref             string // the task's name within its workflow
 	Edges           []Edge // additional parents, with conditions
 	OnParentFailure ParentFailure
 	Ended           []ParentOutcome // parents that the proposer found in the history, with results
@@ -142,21 +154,37 @@ type NewTask struct {
 	Steps     []JournalEntry // its initial journal
 	SpawnedBy ID             // the task whose child it is, or 0
 
-	// Scoped means that the author of this template may enqueue only to some queues. It requires
-	// LevelTemplateScope.
+	// Scoped applies to a NewTask that is stored as a template for later tasks. It means that the
+	// template's author may enqueue only to some queues. It requires LevelTemplateScope.
 	Scoped bool
 
-	Inherits    *Inheritance // from the task that it repeats or imports; may be nil
-	OnFailure   FailureHandler
-	Failure     *FailedTask // of the failure task that it repeats or imports; may be nil
-	GiveUpAfter Duration    // time after which no attempt starts; see give_up.go
-	Cost        uint32      // how many starts it counts as under a rate; 0 means 1
+	// Inherits is the state of the steps that a rerun or an imported task takes over from the original
+	// task. It may be nil.
+	Inherits *Inheritance
+
+	OnFailure FailureHandler
+
+	// Failure describes the failed task, if this task is a rerun or an import of a failure task.
+	// Otherwise it is nil.
+	Failure *FailedTask
+
+	GiveUpAfter Duration // time after which no attempt starts; see give_up.go
+	Cost        uint32   // how many starts it counts as under a rate; 0 means 1
 
 	callbackOf ID // the batch that enqueues it, or 0; see also KeepCallback
 	callback   CallbackKind
-	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
-	follows    LeaseRef    // not encoded; see Follow
-	outside    bool        // a task outside one of its quotas has added it; see MarkOutside
+
+	// refusal is set if a quota has refused the task, and this NewTask only keeps its place in the
+	// command. It is not encoded. See QuotaNeed.Refuse.
+	refusal *QuotaError
+
+	// follows is the lease of the running task that enqueues this task as a follow-up, which a full
+	// quota still accepts. It is not encoded. See Follow.
+	follows LeaseRef
+
+	// outside means that one of this task's quotas does not cover the task that added it. See
+	// MarkOutside.
+	outside bool
 }
 
 // Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes
@@ -300,8 +328,9 @@ type Outcome struct {
 	Token uint64
 	Kind  OutcomeKind
 
-	// Data is the result, the error, or why a snoozed task did not reach its handler (see
-	// LevelUnreached).
+	// Data depends on Kind. It is the result of a completion, or the error text of a failure. For a
+	// snooze, it is the reason why the worker did not call the handler, if any, which requires
+	// LevelUnreached.
 	Data []byte
 
 	Delay   Duration     // length of a snooze, or minimum backoff after a failure
@@ -461,7 +490,7 @@ type Tick struct{}
 // Checksum asks every member to compute its state hash after this entry. It also announces the
 // result of an earlier round: a strict majority of the voters had Hash after the entry with index
 // Agreed. Agreed is 0 if there is no result yet. The command does not change the state. The machine
-// passes the command to its owner in Effects.
+// only returns it in Effects, for the code that runs the machine to act on.
 type Checksum struct {
 	Agreed uint64
 	Hash   uint64

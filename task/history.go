@@ -5,6 +5,10 @@ package task
 // tasks, in blocks. Retention drops the oldest block by advancing a watermark, without visiting its
 // tasks.
 //
+// The watermark is the lowest sequence number that is still readable. An unfinished batch needs the
+// results of its tasks, so it holds the blocks that contain them: a held block may outlast the
+// retention, within limits.
+//
 // This file has archive, which adds a task, retain, which enforces the retention, and the deletion
 // of single tasks. history_recent.go reads the tasks that have not reached the state file yet.
 
@@ -14,15 +18,24 @@ type history struct {
 	first   uint64         // the watermark: the oldest sequence that is kept
 	next    uint64         // the sequence of the next task that finishes
 	bytes   uint64         // the size of the tasks in blocks
-	blocks  []historyBlock // oldest first; the last one is open
+	blocks  []historyBlock // oldest first; new tasks join the last one, the open block
 	trimmed bool           // the watermark moved since the last Freeze
 
-	// armed is the time of the valid retention alarm, at or before the oldest block's deadline, or 0.
+	// armed is the time of the alarm that will next enforce the retention, or 0 if there is none. It
+	// is at or before the oldest block's deadline. Earlier alarms of the queue may still be pending;
+	// retentionAlarm recognizes the current one by this time.
 	armed Time
 
-	erased      []sequenceRange                  // the most recent deletions; from levelEraseOnce on
-	corrections []historyCorrection              // oldest first
-	holds       indexed[*resultHold, bySequence] // of unfinished batches
+	// erased has the sequences of the most recently deleted tasks, so that a repeated deletion is
+	// recognized. It is used from levelEraseOnce on.
+	erased []sequenceRange
+
+	// corrections are changes to finished tasks, oldest first. The stored records are never rewritten,
+	// so readers apply these changes.
+	corrections []historyCorrection
+
+	// holds has the oldest sequence that each unfinished batch needs, lowest first.
+	holds indexed[*resultHold, bySequence]
 }
 
 // historyBlock is a run of finished tasks that is dropped as a whole.
@@ -62,6 +75,8 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 		queue.cancelled++
 	}
 
+	// Encode the task into memory that stays valid until the next checkpoint has written it. Journal
+	// values that are only on disk are listed in finished.missing, and are added by that write.
 	finished := Finished{ID: rec.id, Sequence: queue.history.next}
 	encoded := m.appendFinished(m.scratch[:0], rec, queue, to, worker, result)
 	m.scratch, finished.missing = m.keepValues(encoded, rec)
@@ -72,11 +87,17 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 		finished.Payload = m.dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
 	case rec.payloadLen > 0:
 		finished.PayloadOnDisk = true
+
+		// The payload is neither in memory nor stored under this task's ID. This is a failure task that
+		// still uses the payload of the failed task.
 		if rec.flags&flagPayloadOnDisk == 0 {
 			finished.PayloadFrom = m.coldOf(rec).failure.ID
 		}
 	}
 
+	// Until a checkpoint has written the task, readers find it in queue.recent through m.recent.
+	// holdResult notes the task's sequence, so it must precede enterBlock, which advances the
+	// sequence.
 	size := uint64(finished.recordBytes() + int(rec.payloadLen) + finishedOverhead)
 	queue.recent = append(queue.recent, finished)
 	m.recent.add(rec.id, recentRef{queue: queue.number, seq: finished.Sequence})
@@ -127,7 +148,8 @@ func (q *queue) retentionAge() Duration {
 	return first(q.settings.RetentionAge, defaultRetentionAge)
 }
 
-// retain advances the watermark past the blocks that exceed the retention by age, count or size.
+// retain advances the watermark past the blocks that exceed the retention by age, count or size. It
+// drops nothing while the cluster is suspended after a restore.
 func (m *Machine) retain(queue *queue) {
 	history := &queue.history
 	for len(history.blocks) > 0 && !m.suspended() && m.exceedsRetention(queue) {
@@ -202,10 +224,12 @@ func (m *Machine) rearmRetention(queue *queue) {
 
 // retentionAlarm drops expired history.
 //
-// Members can have different alarms: a restarted member has its alarm exactly at the oldest block's
-// deadline, and another member may have an earlier one. An alarm that precedes that deadline is
-// therefore set again, even if both times have passed. This rule makes all members trim at the same
-// point relative to the end of a Tick's budget.
+// Alarms are not stored, so members can have different ones: a restarted member has its alarm
+// exactly at the oldest block's deadline, and another member may still have an earlier one. A Tick
+// handles only a limited number of alarms, in order of time. If the earlier alarm dropped the
+// block, the two members could drop it in different Ticks, and their states would differ. An alarm
+// that precedes the deadline is therefore set again for the deadline, even if both times have
+// passed.
 func (m *Machine) retentionAlarm(queue *queue, firedAt Time) {
 	history := &queue.history
 	if m.level >= levelStableRetentionAlarm {
