@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// The verdicts on schedules, queues and backups. health.proto defines them.
+// A verdict is the one word that summarizes the health of a schedule, a queue or the backups.
+// health.proto defines the meaning of each.
 const (
 	verdictOK            = "ok"
 	verdictUnknown       = "unknown"
@@ -47,12 +48,13 @@ func isUnhealthy(verdict string) bool {
 const (
 	// usualWait is how long a task may wait in a working system, for example while a worker starts.
 	usualWait = task.Duration(time.Minute / time.Microsecond)
-	// ExaminedAtOnce limits the schedules that are examined in one view, because a view blocks Apply.
+	// ExaminedAtOnce limits the schedules, runs or queues that are examined in one view of the
+	// state. The member cannot apply log entries while a view is open, so each view must be brief.
 	ExaminedAtOnce = 100
 )
 
-// Examiner determines the health of schedules and queues. Like its view, it is valid only inside
-// the callback that receives the view.
+// Examiner determines the health of schedules and queues from a view of the replicated state. A
+// view is valid only inside the callback that receives it, and so is its Examiner.
 type Examiner struct {
 	explainer
 	now task.Time
@@ -67,8 +69,9 @@ type workKind struct {
 	failure     bool // the task is a failure task
 }
 
-// NewExaminer returns an Examiner. Only the leader's keeper knows of paused workers; other members
-// report them as being at capacity.
+// NewExaminer returns an Examiner. reads reports whether reasons may quote the errors of a queue's
+// tasks. keeper tracks the workers' sessions. Only the leader's keeper knows that a worker has
+// paused leasing, so other members report such a worker as being at capacity.
 func NewExaminer(
 	view *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool,
 ) *Examiner {
@@ -78,7 +81,8 @@ func NewExaminer(
 	}
 }
 
-// liveTask returns a live task, without its errors if they may not be quoted.
+// liveTask returns a copy of a live task, or a zero task if id is not live. The copy has no errors
+// if reasons may not quote the errors of its queue.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
 	subject, _ := e.View.Machine.Task(id)
 	if !e.reads(subject.Queue) {
@@ -107,15 +111,16 @@ func (e *Examiner) noWorker(subject *task.Task) *pb.Reason {
 	return why
 }
 
-// why returns the main reason that ExplainTask gives for a live task. It omits a pending task's
-// position, which is expensive to count. It also omits its breaker, which breaker.go judges
-// separately.
+// why returns the main reason that ExplainTask gives for a live task. For a pending task, it leaves
+// out two reasons: the position in the queue, which is expensive to count, and an open circuit
+// breaker, which breaker.go judges separately.
 func (e *Examiner) why(subject *task.Task) *pb.Reason {
 	if _, suspended := e.View.Suspended(); suspended || subject.State != task.Pending {
 		return e.explain(subject)[0]
 	}
 
-	// A hold comes first, because it may explain the lack of workers: autoscalers ignore held tasks.
+	// A hold is reported before a lack of workers, because it may be the cause: autoscalers ignore
+	// held tasks, and so start no workers for them.
 	if held := e.holdReasons(subject); len(held) > 0 {
 		return held[0]
 	}
@@ -138,7 +143,8 @@ func (e *Examiner) why(subject *task.Task) *pb.Reason {
 	}
 }
 
-// cause says briefly why a run's task is unfinished.
+// cause says briefly why a task is unfinished. The task belongs to a run, which is the task,
+// workflow or batch that one tick of a schedule created.
 func (e *Examiner) cause(id task.ID) string {
 	switch subject := e.liveTask(id); subject.State {
 	case task.None:
@@ -151,7 +157,9 @@ func (e *Examiner) cause(id task.ID) string {
 	}
 }
 
-// causeOf turns the explanation of a task into a sentence that leads with the cause.
+// causeOf rewrites a task's reason as a sentence about the cause. For example, "is waiting because
+// queue q is paused" becomes "Queue q is paused". It depends on the wording of the reasons in
+// task.go.
 func causeOf(why *pb.Reason) string {
 	paused := why.GetCode() == workersPaused || why.GetCode() == workersLimited
 	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && paused {

@@ -20,7 +20,7 @@ func (e *Examiner) QueueHealth(queue *task.Queue) *pb.QueueHealth {
 	return health
 }
 
-// JudgeQueue returns a queue's health without its warnings.
+// JudgeQueue returns a queue's verdict and its reason, without the warnings that QueueHealth adds.
 func (e *Examiner) JudgeQueue(queue *task.Queue) *pb.QueueHealth {
 	if _, suspended := e.View.Suspended(); suspended {
 		return &pb.QueueHealth{
@@ -38,11 +38,15 @@ func (e *Examiner) JudgeQueue(queue *task.Queue) *pb.QueueHealth {
 	}
 
 	health := e.pendingHealth(queue)
-	// These verdicts say more about the cause than an unreached handler does.
+	// Missing or paused workers are reported first, because they say more about the cause than the
+	// check for unreached handlers below.
 	if health.GetVerdict() == verdictNoWorker || health.GetCode() == workersPaused {
 		return health
 	}
 
+	// A task's handler is "unreached" if a worker leased the task, could not deliver it to the
+	// handler, and postponed it without using an attempt. The queue is stuck once that has lasted
+	// for task.UnreachedGrace.
 	unreached := e.View.UnreachedTasks(queue.Name, e.now)
 	if unreached.ID != 0 && e.now-unreached.Since >= task.UnreachedGrace {
 		cause := "A task cannot reach its handler"
@@ -69,8 +73,8 @@ func (e *Examiner) JudgeQueue(queue *task.Queue) *pb.QueueHealth {
 	return health
 }
 
-// pendingHealth judges a queue by the explanation of its oldest pending task. A task that cannot
-// start becomes the oldest once the tasks before it have started.
+// pendingHealth judges a queue by the reason why its oldest pending task waits. One task is enough:
+// any task that cannot start becomes the oldest once the tasks before it have started.
 func (e *Examiner) pendingHealth(queue *task.Queue) *pb.QueueHealth {
 	if queue.OpenBreakers > 0 {
 		return e.breakerHealth(queue)
@@ -79,8 +83,12 @@ func (e *Examiner) pendingHealth(queue *task.Queue) *pb.QueueHealth {
 	return e.waitHealth(queue, id, since, since)
 }
 
-// waitHealth judges a queue by a task that has been pending since the given time, or by none if id
-// is 0. To decide whether the wait is too long, it measures from eligible.
+// waitHealth judges a queue by the reason why the task id waits. If id is 0, no task waits and the
+// queue is healthy.
+//
+// since is when the task became pending, and gives the wait that the reason reports. eligible is
+// when the task was first allowed to start, and decides whether the wait is too long. The two
+// differ for a task that an open circuit breaker has kept waiting.
 func (e *Examiner) waitHealth(
 	queue *task.Queue, id task.ID, since, eligible task.Time,
 ) *pb.QueueHealth {
@@ -114,7 +122,10 @@ func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) st
 	case "no_worker_for_kind", "no_capable_worker", workersPaused:
 		return verdictStuck
 	case "singleton":
-		// The reason has an end only if the task that holds the key is scheduled for a later attempt.
+		// Another task holds this task's singleton key. The reason has an Until only if that holder
+		// is in the backoff before a later attempt. The queue is stuck if much of the backoff
+		// remains, or if the wait has been long and either the holder is in a backoff or no task is
+		// running.
 		backoff := why.GetUntil() != nil
 		longBackoff := backoff && why.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
 		if longBackoff || long && (idle || backoff) {
@@ -122,6 +133,8 @@ func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) st
 		}
 	case workersBusy, isolated:
 		switch {
+		// Waiting briefly for a worker is normal. After a long wait, the queue is busy if any of
+		// its tasks is running, and stuck if none is.
 		case !long:
 			return verdictOK
 		case idle:

@@ -12,32 +12,51 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// This file judges the health of a schedule.
+// This file judges the health of a schedule. It uses these terms:
+//
+//   - A tick is one scheduled time, and a run is the task, workflow or batch that a tick or a
+//     manual trigger created. A run is open until it ends. Its nominal time is the time of its
+//     tick.
+//   - A tick is lost if it was processed but created no run, and unfired if it is due but has not
+//     been processed.
+//   - A period is one run, or a series of consecutive ticks that created none.
+//   - A run is superseded if a later tick cancelled it, as the schedule's overlap policy can
+//     demand.
+//   - An obstacle keeps a run's task from reaching its handler, such as a lack of workers
+//     (waits.go).
+//   - An acknowledgement is an operator's note that the problems so far are known (notes.go). It
+//     covers only the problems that have not become worse since.
+//   - "A minute" is usualWait.
 //
 // Each recent run (runs.go) and each lost or unfired tick (ticks.go) is judged on its own, and may
 // yield a finding. report then chooses the finding that becomes the verdict. Problems that have
 // ended are found too, because the alerts (watch.go) must not miss one that began and ended between
-// two examinations. An operator's acknowledgement (notes.go) covers the problems that began before
-// it.
+// two examinations.
 
-// maxInterval limits the default deadline to a day, so that the hung run of a monthly schedule is
-// not reported a month later.
+// maxInterval limits the interval between ticks that counts toward a run's default deadline. The
+// limit is a day, so that the hung run of a monthly schedule is not reported a month later.
 const maxInterval = 24 * 60 * usualWait
 
 // finding is a verdict with its reason.
 type finding struct {
 	verdict, reason string
-	task            task.ID
+	task            task.ID // the task that shows the problem, or 0
 	since           task.Time
 	until           task.Time // when a success ended the problem, or 0
-	early           bool      // the run still has time, so this is only a remark
 
-	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline.
-	// stuckAt is when a run had been unable to reach its handler for a minute, as this member
-	// measured it, or 0. An acknowledgement is compared with both.
+	// early is set if the run is in trouble but still has time. Such a finding is mentioned in the
+	// reason, but does not make the schedule unhealthy.
+	early bool
+
+	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline. An
+	// acknowledgement does not cover a problem that got worse after it.
+	//
+	// stuckAt is when the run's obstacle had lasted for a minute, or 0. It is separate from began
+	// because each member measures it for itself, and the results differ by a few seconds.
 	began, stuckAt task.Time
 
-	fingerprint string // of the task's error; see Watch.Examine
+	// fingerprint identifies the task's last error without quoting it. Only Watch.Examine sets it.
+	fingerprint string
 }
 
 // findingOf returns a finding whose reason is one formatted sentence.
@@ -66,27 +85,33 @@ func problemOf(
 //   - A run has not reached its handler for a minute, and does not merely wait for busy workers or
 //     a limit. An open circuit breaker is not a limit.
 //
-// A declared deadline replaces the minute of a run.
+// If the schedule declares a deadline, a run may retry or fail to reach its handler until that
+// deadline, instead of for one minute.
 type scheduleExam struct {
 	*Examiner
 	*pastRuns
-	of       *task.Schedule
+	of       *task.Schedule // the schedule that is examined
 	waits    *Waits
 	notes    task.ScheduleNotes
 	calendar *cron.Schedule // parsed on first use
 }
 
-// ScheduleReport is the one decision about a schedule that the API, the metrics and the alerts report.
+// ScheduleReport is the result of examining a schedule. The API, the metrics and the alerts all use
+// it, so that they agree.
 type ScheduleReport struct {
 	*pb.ScheduleHealth
 
-	// problem is the main current problem, or else the one that ended last, of those that are not
-	// acknowledged. It may be nil.
+	// problem is the problem to alert about: the main one that continues, or else the one that
+	// ended last. Acknowledged problems do not count. It is nil if there is no such problem.
 	problem *finding
-	latest  task.Time // when the newest problem began
-	notes   task.ScheduleNotes
 
-	// acknowledged is the reason of the main problem, if all problems are acknowledged.
+	// latest is when the newest unacknowledged problem began, or 0.
+	latest task.Time
+
+	notes task.ScheduleNotes
+
+	// acknowledged is the reason of the main problem if every current problem is acknowledged, and
+	// otherwise empty.
 	acknowledged string
 }
 
@@ -104,7 +129,8 @@ func (e *Examiner) Schedule(schedule *task.Schedule, waits *Waits) ScheduleRepor
 		RecentRuns:   make([]*pb.ScheduleRun, len(exam.periods)),
 	}
 
-	// The periods are newest first, so LostTicks counts the ticks since the last run.
+	// The periods are newest first, so the first one that is a run is the last run. LostTicks
+	// counts only the ticks that were lost after that run.
 	for i := range exam.periods {
 		period := &exam.periods[i]
 		health.RecentRuns[i] = exam.view(period, e.now)
@@ -157,7 +183,8 @@ func (x *scheduleExam) report(health *pb.ScheduleHealth) ScheduleReport {
 		health.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
 	}
 
-	// Leftover runs extend the reason, but do not change the verdict.
+	// Some runs continue as before although the schedule has been corrected or paused
+	// (leftover.go). The reason mentions them, but they do not change the verdict.
 	subject := chosen.task
 	for _, found := range [][]leftover{x.outdatedRuns(), x.retriesInPause()} {
 		if len(found) > 0 {
@@ -202,13 +229,16 @@ func (x *scheduleExam) summarizeProblems() (summary problemSummary) {
 		case summary.ended == nil || problem.until > summary.ended.until:
 			summary.ended = problem
 		}
+
+		// This problem is not acknowledged, so it counts as newer than the newest acknowledged
+		// problem (notes.Through), even if it first appeared earlier and only got worse since.
 		summary.latest = max(summary.latest, problem.since, x.notes.Through+1)
 	}
 	return summary
 }
 
-// problems judges each run and tick on its own, so that none hides another. The result is in the
-// order of verdicts in health.proto.
+// problems judges each run and tick on its own, so that none hides another. The findings are sorted
+// by verdict, in the order of precedence that health.proto gives.
 func (x *scheduleExam) problems() []*finding {
 	if x.of.Paused {
 		return nil
@@ -242,7 +272,7 @@ func (x *scheduleExam) problems() []*finding {
 	return found
 }
 
-// age returns for how long a run had been allowed to start at the given time.
+// age returns the time from the end of a run's initial delay until at.
 func (x *scheduleExam) age(run *task.Run, at task.Time) task.Duration {
 	return at - run.Created - x.of.Template.Delay
 }
@@ -255,7 +285,8 @@ func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
 	return at > x.deadlineOf(run)
 }
 
-// deadlineOf returns the time after which a run is late.
+// deadlineOf returns the time after which a run is late. A declared deadline counts from the run's
+// tick. By default, a run has one interval between ticks plus a minute, from the end of its delay.
 func (x *scheduleExam) deadlineOf(run *task.Run) task.Time {
 	if deadline := x.of.Policy.Deadline; deadline != 0 {
 		return cmp.Or(run.Nominal, run.Created) + deadline
@@ -280,8 +311,9 @@ func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 	return tick
 }
 
-// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval
-// of the tick that follows it.
+// interval returns the time from the tick at nominal to the next tick, up to maxInterval. A run
+// that was triggered manually has no tick of its own, and gets the interval of the tick that
+// follows it.
 func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 	tick := x.tickAfter(nominal - 1)
 	if next := x.tickAfter(tick); tick != 0 && next != 0 {
@@ -293,6 +325,8 @@ func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 // judgeOpen judges an unfinished run. It returns nil if there is nothing to report, and an early
 // finding if the run is in trouble but still has time.
 func (x *scheduleExam) judgeOpen(run *period) *finding {
+	// Find what is wrong with the run. retrying is a task that has been retrying for too long, and
+	// retryDue is when that became a problem. held is the run's obstacle, or nil.
 	retrying, retryDue := x.overdueRetry(run)
 	held := x.obstacle(&run.tasks)
 	failed := cmp.Or(run.tasks.Dead, retrying, run.tasks.Retrying)
@@ -300,7 +334,8 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	stuck := held != nil && pastFirstMinute && x.now-x.waits.heldSince(run) >= usualWait
 	late := x.isLate(&run.Run, x.now)
 
-	// A declared deadline replaces the minute for which a run may be stuck or retrying.
+	// due is set if the run makes the schedule unhealthy. A missed deadline or a dead letter always
+	// does. A minute of being stuck or retrying does only if the schedule declares no deadline.
 	defaultDeadline := x.of.Policy.Deadline == 0
 	due := late || run.tasks.Dead != 0 || defaultDeadline && (stuck || retrying != 0)
 
@@ -322,6 +357,8 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 		held.verdict = verdictBlocked
 	}
 
+	// Determine when the problem last got worse, which decides whether an acknowledgement covers
+	// it.
 	began := max(run.Nominal, x.lastFailure(run.ID, &run.tasks))
 	if late {
 		effects = append(effects, "the deadline has passed")
@@ -330,7 +367,8 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	if started, deadline := x.hungAttempt(run); started != 0 {
 		effects = append(effects, "an attempt has been running for "+spanText(x.now-started))
 		if deadline > x.notes.Acknowledgement.At {
-			// The next acknowledgement must cover the run's failures again.
+			// The attempt began to hang after the acknowledgement, so the problem is new. The run's
+			// last failure is included, so that the next acknowledgement covers the failures again.
 			began = max(began, deadline, run.tasks.LastFailure)
 		}
 	}
@@ -339,6 +377,8 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	problem.early = !due
 	problem.began = began
 	if defaultDeadline {
+		// Retrying for too long makes the problem worse, unless an operator has acknowledged the
+		// retries of this run.
 		if !x.View.RetriesAcknowledged(x.of.Name, run.ID) {
 			problem.began = max(began, retryDue)
 		}
@@ -369,7 +409,8 @@ func (x *scheduleExam) blockedTicks() string {
 	return ""
 }
 
-// judgeEnded judges a run that has ended.
+// judgeEnded judges a run that has ended. It returns nil if there is nothing to report. The problem
+// of an ended run lasts until this run or a later one succeeds.
 func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 	until := x.nextSuccess(run.ID, run.Ended)
 	switch {
@@ -380,7 +421,8 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 	case run.State != task.Completed, !x.endedLate(run, until):
 		return nil
 	case run.Retried:
-		// The run was judged while it was open or a dead letter, and its repair must not alert again.
+		// The run succeeded late, but on a retry. Its failure was already a problem while the run
+		// was open or a dead letter, and the success that repairs it must not cause another alert.
 		return nil
 	default:
 		cause := "A run took " + spanText(run.Ended-run.Created)
@@ -391,8 +433,9 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 	return problem
 }
 
-// endedLate reports whether a run's work was done after its deadline. A new definition does not
-// make earlier successes late.
+// endedLate reports whether a run's work, which was done at the given time, was done after the
+// run's deadline. Work that was done before the schedule was last changed is never late, because
+// the deadline may have been different then.
 func (x *scheduleExam) endedLate(run *task.Run, done task.Time) bool {
 	return done >= x.of.UpdatedAt && x.isLate(run, done)
 }
@@ -410,7 +453,9 @@ func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 		}
 	}
 
-	// Earlier runs of the series may have been forgotten, so it may date from the last success.
+	// waiting stands for the work that has remained undone. Only the last task.KeptRuns runs are
+	// recorded. If all of them were superseded, earlier runs may have been too, so the work counts
+	// as waiting since the last success or the last change to the schedule.
 	waiting := *run
 	until := x.nextSuccess(run.ID, run.Ended)
 	if until == 0 && superseded >= task.KeptRuns {
@@ -444,7 +489,8 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 	dead := x.liveTask(id)
 	problem := problemOf(verdict, run.Ended, id, failureCause(dead), effects...)
 
-	// A task that expired before it started may have lacked a worker in the queue that it came from.
+	// If the task expired before it started, the real cause may be a lack of workers. A dead letter
+	// may have been moved to another queue, so the workers of its original queue are checked.
 	dead.Queue = cmp.Or(dead.OriginQueue, dead.Queue)
 	if dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead) && verdict == verdictFailing {
 		if why := x.noWorker(dead); why != nil {
@@ -457,8 +503,8 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 	return problem
 }
 
-// nextSuccess returns the first time, from the given time on, at which the run id or a later run
-// succeeded. It returns 0 if none has.
+// nextSuccess returns the earliest time, not before from, at which the run with the given ID or a
+// later run succeeded. It returns 0 if none has.
 func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
 	for _, run := range x.ended {
 		succeeded := run.State == task.Completed && run.ID >= id && run.Ended >= from
@@ -482,7 +528,7 @@ func (x *scheduleExam) noProblem() *finding {
 		return findingOf(verdictPaused, 0, "%s", noteText("The schedule is paused", &x.notes.Pause))
 	case x.of.Next == 0 && !x.oldest.open:
 		return findingOf(verdictFinished, 0, "The schedule has no more ticks")
-	case last.ID == 0 && x.of.LedgerFirst > 1:
+	case last.ID == 0 && x.of.LedgerFirst > 1: // the oldest ticks have left the history
 		return findingOf(verdictUnknown, 0, "The history has no run that has ended")
 	case last.ID == 0 && x.oldest.open:
 		return findingOf(verdictNew, x.oldest.example(), "The first run has not ended yet")

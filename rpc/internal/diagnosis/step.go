@@ -13,8 +13,14 @@ import (
 )
 
 // This file has the parts of a task's explanation (task.go) that concern its journal: what a
-// suspended task waits for, which steps are failing, and what a retry would replay or repeat. A
-// function that continues an explanation returns a clause that starts with a semicolon, or "".
+// suspended task waits for, which steps are failing, and what a retry would replay or repeat.
+//
+// The journal records the task's steps, sleeps, signals and children as entries. When the task is
+// retried, its handler runs again from the top, and a recorded entry is "replayed": it returns its
+// recorded result instead of running. A failure "stands" if a retry replays it instead of trying
+// again, for example because later work depends on it.
+//
+// A function that "continues an explanation" returns a clause that starts with a semicolon, or "".
 
 // suspended describes the journal entries that a suspended task waits for.
 func (e explainer) suspended(subject *task.Task) *pb.Reason {
@@ -50,9 +56,10 @@ func (e explainer) suspended(subject *task.Task) *pb.Reason {
 	}
 }
 
-// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if
-// the task only sleeps. If that sleep is the step's backoff, the two are one reason, which keeps
-// the code of the state.
+// withFailingStep adds a reason for a step that is being retried to the reasons for a task's state.
+// The new reason goes last, unless the task is sleeping, in which case it goes first. If the task
+// waits only for that step's backoff, one reason describes both the step and the sleep, and it
+// keeps the code of the sleep.
 func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*pb.Reason {
 	failure, ok := subject.FailingStep()
 	if !ok {
@@ -88,9 +95,12 @@ func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*
 	}}
 }
 
-// finalStepFailure continues the explanation of a dead letter with the last step that failed for
-// good after retries. The journal does not count a step's last attempt, so the count comes from the
-// errors of steps that directly precede the task's last error.
+// finalStepFailure continues the explanation of a dead letter with the last step that was retried
+// and then failed permanently.
+//
+// The journal entry of such a step does not say how many attempts it had. The task's errors do: the
+// last one is the task's own, and those directly before it are from step attempts that were
+// retried. The step's final attempt is not among them, so one is added to the count.
 func (e explainer) finalStepFailure(subject *task.Task) string {
 	for i := len(subject.Errors) - 2; i >= 0 && subject.Errors[i].Step != ""; i-- {
 		failure := &subject.Errors[i]
@@ -123,8 +133,8 @@ func (e explainer) awaited(entry *task.JournalEntry) string {
 	return fmt.Sprintf("signal %q", entry.Name)
 }
 
-// standingFailures continues the explanation of a failed task with the failures that a retry
-// replays, and the repairs, safest first.
+// standingFailures continues the explanation of a failed task with the failures that a retry would
+// replay instead of trying again. It then lists what an operator can do, safest first.
 func (e explainer) standingFailures(subject *task.Task) string {
 	const limit = 3
 	failures, total := e.View.StandingFailures(subject.ID, limit)
@@ -152,8 +162,9 @@ func (e explainer) standingFailures(subject *task.Task) string {
 		text.String(), subject.ID, flag, failures[0].Name)
 }
 
-// stepRepair continues the explanation of a dead letter with the repairs of a reopened step, such
-// as one whose value could not be stored.
+// stepRepair continues the explanation of a dead letter that has a failed step which a retry would
+// run again, such as a step whose value could not be stored. It names the command with which an
+// operator can supply the step's result instead.
 func (e explainer) stepRepair(subject *task.Task) string {
 	for _, entry := range e.View.RetryProspects(subject.ID, subject.FinishedAt) {
 		if entry.Reopened && entry.Run {
@@ -185,6 +196,9 @@ func (e explainer) childRepair(subject *task.Task) (text string) {
 // retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints
 // them when it retries a task.
 func (e explainer) retryWarnings(subject *task.Task) (reasons []*pb.Reason) {
+	// The first warning is for a dead letter whose retry would change nothing: it would undo no
+	// failure and find no newly completed child, and it would replay a failure that the handler has
+	// already continued from.
 	dead := subject.State == task.DeadLetter
 	failedPermanently := dead && subject.Reason == task.ReasonFailed
 	if failedPermanently && len(e.View.RetryProspects(subject.ID, subject.FinishedAt)) == 0 {
@@ -257,8 +271,9 @@ func standing(failure *task.StandingFailure) string {
 		what, failure.Next.Name)
 }
 
-// stepNotes returns the reasons that a task's graceful cancellation, mailboxes and missed steps add
-// in any state.
+// stepNotes returns the reasons that can apply in any state of a task: a graceful cancellation in
+// progress, an unfinished compensation, messages that the handler has not received, and recorded
+// steps that the handler did not reach.
 func stepNotes(subject *task.Task) (reasons []*pb.Reason) {
 	cancellation := subject.Cancellation
 	if cancellation.Reason != task.NoReason && !subject.State.Finished() {

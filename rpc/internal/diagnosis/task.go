@@ -36,7 +36,8 @@ const waitsForTurn = "waits_for_turn"
 // workersPaused is the reason code for a task whose workers have all paused leasing.
 const workersPaused = "workers_paused"
 
-// workersLimited replaces workersPaused if one of the workers only waits for a limit.
+// workersLimited is the reason code that replaces workersPaused if at least one of the workers has
+// paused to wait for a limit, and not because anything is failing.
 const workersLimited = "workers_limited"
 
 // explainer determines why a task is not running.
@@ -82,7 +83,8 @@ func (e explainer) explain(subject *task.Task) []*pb.Reason {
 	}
 	text += ": run 'rowlock cluster resume' to continue"
 
-	// Workers may be idle during a suspension.
+	// No task is leased while the cluster is suspended, so the workers may be idle, and the reason
+	// that they are at capacity may be false.
 	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool { return r.GetCode() == workersBusy })
 	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text}}, reasons...)
 }
@@ -359,6 +361,8 @@ func (e explainer) pending(subject *task.Task) []*pb.Reason {
 		return append(reasons, paused)
 	}
 
+	// Some workers may be unavailable to this task, because they hold a task that it must be kept
+	// apart from (isolation.go). others counts the remaining workers that could run it.
 	apart, others := e.isolation(subject)
 	if apart != nil {
 		reasons = append(reasons, apart)
@@ -370,7 +374,8 @@ func (e explainer) pending(subject *task.Task) []*pb.Reason {
 		return append(reasons, &pb.Reason{Code: workersBusy, Message: busy})
 	}
 
-	// A held task takes no turns, so an estimate of its start would be wrong.
+	// A task under an operator's hold does not move up in its queue, so an estimate of its start
+	// would be wrong.
 	limited := len(reasons) > 0
 	if limited && reasons[0].GetCode() == heldCode {
 		return reasons
@@ -473,8 +478,9 @@ func (e explainer) singleton(
 	}
 }
 
-// nextStart says when a rate allows the next start. Only a cost makes the wait exceed the time for
-// one task.
+// nextStart says when a rate limit allows the next start. The wait is normally at most the rate's
+// interval for one task. If it is longer, an earlier task must have had a cost, which made it count
+// as several starts, and the text says so.
 func (e explainer) nextStart(rate task.Rate, at task.Time) string {
 	text := "the next may start at " + clock(at)
 	if at-e.View.Now() > rate.Per/task.Duration(max(rate.Tasks, 1)) {
@@ -555,7 +561,9 @@ func fittingWorkers(sessions []task.Session, subject *task.Task) (fitting int, n
 	return fitting, nil
 }
 
-// takesKind reports whether a session accepts a task's kind. It must name the kind of a failure task.
+// takesKind reports whether a session accepts a task's kind. A session that lists no kinds accepts
+// all tasks except failure tasks, which report that another task became a dead letter. A failure
+// task goes only to a session that lists its kind.
 func takesKind(s *task.Session, subject *task.Task) bool {
 	return work.TakesKind(s.Kinds, subject.Kind) && (subject.Failure == nil || len(s.Kinds) > 0)
 }
@@ -601,8 +609,9 @@ func (e explainer) pausedWorkers(subject *task.Task) *pb.Reason {
 	return &pb.Reason{Code: code, Message: text}
 }
 
-// turn describes the tasks ahead of the subject. It also estimates when the subject will start,
-// unless one of the limits lasts beyond that estimate.
+// turn describes the tasks that are ahead of the subject in its queue. It also estimates when the
+// subject will start. limits are the other reasons why the subject waits; if one of them lasts
+// beyond the estimate, the estimate is left out.
 func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s",
@@ -617,7 +626,10 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 			CountOf(place.Ahead, "task"), place.Keys, subject.Queue)
 		running := e.View.FairKey(subject.Queue, subject.FairKey).Running
 		text += fmt.Sprintf("; its key has %d running", running)
-	case place.Keys > 1: // assume that each key is served once per round
+
+	// place.Ahead counts only the tasks with the subject's fair key. If each key starts one task
+	// per round, the subject starts within ahead+1 rounds.
+	case place.Keys > 1:
 		ahead = min((ahead+1)*uint64(place.Keys)-1, queue.Live[task.Pending]-1)
 		text = fmt.Sprintf(
 			"is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
@@ -651,6 +663,8 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 // evaluate their filters.
 func OperationsAhead(view *raftfsm.View, subject *task.Task) []task.Operation {
 	return slices.DeleteFunc(view.UnfinishedOperations(), func(op task.Operation) bool {
+		// An operation applies only to the tasks that were created before it. Cursor.A is the task ID
+		// that it has reached.
 		ahead := !op.Finished() && subject.ID < op.ID && uint64(subject.ID) > op.Cursor.A
 		inScope := slices.Contains(op.States, subject.State) &&
 			(op.Queue == "" || op.Queue == subject.Queue) &&

@@ -12,13 +12,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sampleEvery is how often a member notes which runs have an obstacle. A wait is overestimated by
-// at most this much.
+// sampleEvery is how often a member notes which runs have an obstacle. An obstacle is dated from
+// the last sample without it, so its duration is overestimated by at most this much.
 const sampleEvery = 5 * time.Second
 
-// obstacle is why a run makes no progress.
+// obstacle is why a run makes no progress. A run is the task, workflow or batch that a schedule
+// created for one tick, and it is open until it ends.
 type obstacle struct {
-	verdict string
+	verdict string // the schedule's verdict if the obstacle lasts
 	task    task.ID
 	cause   string
 }
@@ -46,8 +47,10 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 		return &obstacle{verdictOverdue, run.Deferred, cause}
 	}
 
-	// Below task.LevelUnreached, and for workers of 0.5.0, only the pause shows why a task that was
-	// leased has been postponed.
+	// A worker that cannot reach a task's handler postpones the task. A cluster below
+	// task.LevelUnreached does not record why, and workers of version 0.5.0 do not report it. The
+	// only evidence is then that the task was leased, is scheduled again, and has only paused
+	// workers.
 	waiting := e.liveTask(run.Waiting)
 	if waiting.State == task.Scheduled && !waiting.Reason.Suspended() && waiting.StartedAt != 0 {
 		if why := e.pausedWorkers(waiting); why.GetCode() == workersPaused {
@@ -58,9 +61,10 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	return e.breakerObstacle(run)
 }
 
-// Waits measures for how long runs have had an obstacle. The replicated state shows only that a run
-// has one now: a run that has worked for an hour has no worker for a moment when its worker
-// restarts. Every member measures, so that a new leader need not start again.
+// Waits measures for how long runs have had an obstacle. The replicated state shows only whether a
+// run has one at the moment, and the run's age is no substitute: a run that has worked for an hour
+// briefly has no worker when its worker restarts. Waits therefore samples the open runs
+// periodically. Every member does so, so that a new leader need not start measuring again.
 type Waits struct {
 	node node.Lessor
 	now  func() time.Time
@@ -69,11 +73,13 @@ type Waits struct {
 
 // waitSample is what a member saw of the open runs at one time. It is immutable.
 type waitSample struct {
-	at  task.Time
-	led task.Time // since when the member has known a leader
-	// held maps each run with an obstacle to the time of the last sample without one.
+	at  task.Time // when the sample was taken
+	led task.Time // since when the member has known a leader without interruption
+
+	// held maps each run with an obstacle to the time of the last sample in which the run had none.
 	held map[task.ID]task.Time
-	// postponed maps each task whose retry has been postponed to the time of its failure.
+	// postponed maps each task whose retry was postponed to the time of its last failure. A retry
+	// is postponed if a worker leases the task and returns it without using an attempt.
 	postponed map[task.ID]task.Time
 }
 
@@ -128,13 +134,18 @@ func (w *Waits) sample(ctx context.Context) {
 					}
 				}
 				if exam.obstacle(&tasks) != nil {
-					// The time may have been rewound since the last sample.
+					// An obstacle keeps its start time, and a new one dates from the previous
+					// sample. The clock may have been set back since, so the start is limited to
+					// the present.
 					next.held[run.ID] = min(cmp.Or(last.held[run.ID], last.at), next.at)
 				}
 			}
 			return ctx.Err()
 		})
-		if err != nil { // an incomplete sample would restart the waits
+
+		// An incomplete sample would omit runs, whose obstacles would then seem new. Keep the
+		// previous results instead.
+		if err != nil {
 			next.at = last.at
 			next.held = last.held
 			next.postponed = last.postponed
@@ -149,12 +160,14 @@ func (w *Waits) sample(ctx context.Context) {
 func (w *Waits) heldSince(run *period) task.Time {
 	last := w.last.Load()
 	since := cmp.Or(last.held[run.ID], last.at)
-	// The run seems to have no obstacle while a worker tries to reach its handler again.
+	// While a worker tries again to reach a task's handler, the task is running, so a sample sees
+	// no obstacle. The task records since when its handler has been unreachable, which may be
+	// earlier.
 	return min(since, cmp.Or(run.tasks.Unreached.Since, since))
 }
 
-// wasPostponed reports whether a sample has seen a task's retry postponed since its last failure. A
-// running task does not show that.
+// wasPostponed reports whether a sample has seen that a task's retry was postponed after the task's
+// last failure. Once the task is running again, its state no longer shows the postponement.
 func (w *Waits) wasPostponed(retry *task.RunRetry) bool {
 	at, ok := w.last.Load().postponed[retry.ID]
 	return ok && at == retry.FailedAt

@@ -24,22 +24,24 @@ type Watch struct {
 	Now    func() time.Time
 	Waits  *Waits
 
-	mu sync.Mutex
-	// seen has, by schedule, the problem that was found last, for alert.ResolveDelay. A failed
-	// attempt or a wait leaves no record when it ends, so without this, the alerts and the metrics
-	// would each miss the brief problems that only the other has seen.
+	mu sync.Mutex // guards seen
+
+	// seen maps a schedule's ID to the problem that was last found for it, and keeps that problem
+	// for alert.ResolveDelay. Some problems, such as a failed attempt or a wait for a worker, leave
+	// no record when they end. The alerts and the metrics call Examine at different times, so
+	// without seen, each would miss the brief problems that only the other has found.
 	seen map[task.ID]finding
 }
 
-// Examine calls visit for every schedule in this member's state, by name, with a report that quotes
-// no errors. alerting is set while the schedule is unhealthy, and for alert.ResolveDelay
-// afterwards. A problem that is acknowledged does not count.
+// Examine calls visit for every schedule in this member's state, in the order of their names. The
+// reports do not quote the errors of tasks. alerting is set while the schedule has a problem that
+// no operator has acknowledged, and for alert.ResolveDelay after the problem has ended.
 func (w *Watch) Examine(
 	ctx context.Context, visit func(schedule *task.Schedule, report *ScheduleReport, alerting bool),
 ) (err error) {
 	now := w.Now()
 	recent := func(problem *finding) bool {
-		// The difference is negative if the time has been rewound.
+		// Abs is needed because the clock may have been set back to before the problem's end.
 		return problem != nil && now.Sub(time.UnixMicro(problem.until)).Abs() < alert.ResolveDelay
 	}
 
@@ -47,7 +49,7 @@ func (w *Watch) Examine(
 	maps.DeleteFunc(w.seen, func(_ task.ID, problem finding) bool { return !recent(&problem) })
 	w.mu.Unlock()
 
-	// Each page has a view of its own, because a view blocks Apply.
+	// The member cannot apply log entries while a view is open, so each page has a view of its own.
 	for after, more := "", true; more && err == nil; {
 		err = w.Node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
 			page := view.Schedules("" /* prefix */, after, ExaminedAtOnce)
@@ -78,8 +80,8 @@ func (r *ScheduleReport) needsAttention() bool {
 	return r.GetUnhealthy() && r.GetAcknowledgement() == nil
 }
 
-// fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the
-// error, so it needs no permission.
+// fingerprint returns a value that identifies a live task's last error, or "" if the task has none.
+// The value does not reveal the error's text, so the permission to read errors is not checked.
 func (e *Examiner) fingerprint(id task.ID) string {
 	subject, _ := e.View.Machine.Task(id)
 	if filter.LastError(&subject) == "" {
@@ -88,8 +90,10 @@ func (e *Examiner) fingerprint(id task.ID) string {
 	return filter.Fingerprint(&subject).String()
 }
 
-// share remembers a report's current problem, or else adds the remembered problem to the report as
-// one that has ended.
+// share passes a schedule's problems from one call of Examine to later ones. If the report has a
+// current problem that is not acknowledged, share stores it in w.seen. Otherwise it adds the stored
+// problem to the report as one that has ended, unless that problem has been acknowledged or the
+// report has one that ended no earlier.
 func (w *Watch) share(id task.ID, report *ScheduleReport, now task.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -98,6 +102,8 @@ func (w *Watch) share(id task.ID, report *ScheduleReport, now task.Time) {
 		if w.seen == nil {
 			w.seen = map[task.ID]finding{}
 		}
+
+		// The stored copy ends at the present time, which is the last time at which it was seen.
 		problem := *report.problem
 		problem.until = now
 		w.seen[id] = problem
@@ -172,6 +178,8 @@ func (w *Watch) Evidence(ctx context.Context, taskID string) (lastError, text st
 	req := &pb.GetOutputRequest{Id: taskID, Last: true, LimitBytes: evidenceBytes}
 	resp, _ := w.Output.GetOutput(ctx, req)
 
+	// The fencing token identifies the lease that wrote a chunk. Only the last lease's chunks are
+	// kept.
 	var data []byte
 	chunks := resp.GetChunks()
 	for _, chunk := range chunks {
