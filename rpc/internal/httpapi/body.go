@@ -20,8 +20,9 @@ import (
 const (
 	// drainTimeout is how long the unread body of a refused request is discarded.
 	drainTimeout = time.Second
-	// maxOversized is how much of a body that is too large is discarded. Its sender would take a
-	// reset connection as a reason to retry.
+	// maxOversized is how many bytes are read and discarded from a body that is too large. If the
+	// server closed the connection early, the client would see a reset instead of the error, and
+	// would retry the request.
 	maxOversized = 8 * MaxBody
 )
 
@@ -59,6 +60,8 @@ func readBody(
 	into proto.Message,
 	decode intake.Decoder,
 ) error {
+	// ReadJSON returns io.EOF for a blank body. decode must still run, to read the path and the
+	// query.
 	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), into, decode)
 	if errors.Is(err, io.EOF) {
 		err = decode(nil, nil)
@@ -68,6 +71,9 @@ func readBody(
 	}
 
 	memory.Release()
+
+	// After these two errors, the client may still be sending the body. The rest is discarded, so
+	// that the client receives the error instead of a reset connection.
 	if errors.Is(err, intake.ErrOverloaded) {
 		drain(w, r, MaxBody)
 	} else if fault.Reason(fault.Status(err)) == "too_large" {
@@ -76,9 +82,11 @@ func readBody(
 	return bodyError(r, err)
 }
 
-// labelEmptyObjectAsJSON marks the body {} as JSON. curl labels it as a form by default, and a
-// POST of a form can stand in for a GET.
+// labelEmptyObjectAsJSON sets the content type to JSON if the body is {}. curl labels a body as a
+// form by default, and the server accepts a POST of a form in place of a GET. Without the new
+// label, such a request could be taken for a GET.
 func labelEmptyObjectAsJSON(r *http.Request) {
+	// Only a body that is just long enough for {} and a little white space is read.
 	if r.ContentLength < 2 || r.ContentLength > 8 {
 		return
 	}
@@ -152,8 +160,8 @@ func drain(w http.ResponseWriter, r *http.Request, limit int64) {
 	_, _ = io.CopyN(io.Discard, r.Body, limit) // net/http closes the connection if anything is left
 }
 
-// drainUnlessExpecting is drain, except for a client that waits for permission to send, and
-// therefore reads responses early.
+// drainUnlessExpecting calls drain unless the request has an Expect header. A client that sends
+// "Expect: 100-continue" reads a response before it sends the body, so it sees the error anyway.
 func drainUnlessExpecting(w http.ResponseWriter, r *http.Request, limit int64) {
 	if r.Header.Get("Expect") == "" {
 		drain(w, r, limit)
@@ -176,8 +184,9 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// checkCluster applies Config.CheckCluster to a request. It looks up the route only if the server
-// refuses requests.
+// checkCluster refuses a request if the server may have started a second cluster by accident,
+// unless the request's gRPC method is exempt. The empty method name is never exempt, so the first
+// call shows whether the server refuses anything. The route is looked up only if it does.
 func (s *Server) checkCluster(r *http.Request) error {
 	err := s.cfg.CheckCluster("")
 	if err == nil {

@@ -39,9 +39,13 @@ import (
 
 // encoder accumulates the JSON text of one response. An error does not stop it.
 type encoder struct {
-	text   []byte
-	embeds bool  // whether fields such as payload_json and result_json are filled in
-	err    error // all errors so far
+	text []byte
+
+	// embeds is set if the response has fields such as payload_json and result_json filled in. Such
+	// a field shows the content of a bytes field as JSON, where the bytes field itself has base64.
+	embeds bool
+
+	err error // all errors so far
 }
 
 // encode appends a response to buffer. It does not modify the response.
@@ -88,8 +92,9 @@ func (e *encoder) value(v reflect.Value) {
 
 // pointer writes a message or an optional scalar.
 func (e *encoder) pointer(v reflect.Value) {
-	// members omits unset fields, so nil is an element of a list or map, or the whole response. It is
-	// written as an empty message.
+	// An unset field never gets here, because the members method omits it. A nil pointer is
+	// therefore an element of a list or map, or the whole response, and is written as an empty
+	// message.
 	if v.IsNil() {
 		v = reflect.New(v.Type().Elem())
 	}
@@ -128,9 +133,10 @@ func (e *encoder) members(v reflect.Value) {
 	}
 }
 
-// embed writes a field such as payload_json by copying the bytes that it shows. Converting them to
-// a protobuf Value would lose the order of keys and the precision of long numbers. The field is
-// omitted unless the bytes are portable JSON.
+// embed writes a field such as payload_json by copying the content of the corresponding bytes
+// field, such as payload. Converting the content to a protobuf Value would lose the order of keys
+// and the precision of long numbers. The field is omitted unless message.IsPortableJSON accepts the
+// content.
 func (e *encoder) embed(holder any, key string) {
 	data := embedded(holder, key)
 	if !message.IsPortableJSON(data) {
@@ -141,8 +147,8 @@ func (e *encoder) embed(holder any, key string) {
 	e.raw(",")
 }
 
-// embedded returns the bytes that a message shows in its JSON field with the given key, or nil if
-// it has none.
+// embedded returns the bytes to copy into a field such as payload_json, or nil if there are none.
+// holder is the message that has the field, and key is the field's quoted name with a colon.
 func embedded(holder any, key string) []byte {
 	if wait, ok := holder.(*pb.WaitTaskResponse); ok && key == `"checkpoint_json":` {
 		return wait.GetCheckpoint().GetValue()

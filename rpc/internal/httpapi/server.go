@@ -46,19 +46,21 @@ type Config struct {
 	// Dial connects to the gRPC server in this process.
 	Dial func(context.Context) (net.Conn, error)
 
-	// Direct serves a short request without the connection. The context has the request's incoming
+	// Direct calls the handler of a short request (neither a stream nor a long poll) on the current
+	// goroutine, instead of through a connection from Dial. The context has the request's incoming
 	// metadata.
 	Direct func(ctx context.Context, method string, request proto.Message) (proto.Message, error)
 
-	// LongRequests limits streams and waiting requests. LongPerConn of them share one connection from
-	// Dial.
+	// LongRequests limits the concurrent long requests, which are streams and long polls.
+	// LongPerConn is the number of long requests that share one connection from Dial.
 	LongRequests, LongPerConn int
 
 	// Retired reports whether the member is about to stop.
 	Retired func() bool
 
-	// CheckCluster refuses a gRPC method if the server may have started a second cluster by accident.
-	// Some methods are exempt, but the empty name is not.
+	// CheckCluster refuses a gRPC method if the server may have started a second cluster by
+	// accident. Some methods are exempt. The empty name never is, so it tests whether the server is
+	// in that state.
 	CheckCluster func(method string) error
 
 	// Within derives a context that is cancelled when the member stops.
@@ -70,12 +72,14 @@ type Config struct {
 	// Budget limits the memory of request bodies.
 	Budget *intake.Budget
 
-	// RequiresCredentials is set if every client needs a token or a certificate, and Loopback if the
-	// port is on a loopback address.
+	// RequiresCredentials is set if every client needs a token or a certificate.
+	// Loopback is set if the HTTP port is on a loopback address.
 	RequiresCredentials, Loopback bool
 
-	// OwnHosts are the server's configured addresses, and AllowedHosts those of its proxies.
-	OwnHosts     []string
+	// OwnHosts are the server's configured addresses, which a request's Host header may name.
+	OwnHosts []string
+
+	// AllowedHosts are further names that the Host header may have, such as those of proxies.
 	AllowedHosts Hosts
 
 	Security  *cert.Security
@@ -93,12 +97,12 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	http      *http.Server
-	gateway   *members.Lanes
-	routes    http.Handler // all routes, without the checks of the port
-	api       http.Handler // serves /v1/
-	live      *live.Hub
-	followers *slots.Pool // open live streams
-	ignored   ignoredLog
+	gateway   *members.Lanes // the connections to the gRPC server in this process
+	routes    http.Handler   // all routes, without the wrappers that newHTTP adds
+	api       http.Handler   // serves /v1/
+	live      *live.Hub      // serves the streams of POST /v1/live
+	followers *slots.Pool    // limits the number of those streams
+	ignored   ignoredLog     // logs the unknown names in requests that are ignored
 }
 
 // New returns a server. Close must be called.
@@ -198,9 +202,10 @@ func serveProfiles(w http.ResponseWriter, r *http.Request) {
 	handler.ServeHTTP(w, r)
 }
 
-// alive serves the liveness probe. A removed member rejoins when it is restarted. That repairs a
-// member that was removed because it did not respond, but it would undo the removal of a working
-// one.
+// alive serves the liveness probe, whose failure makes a supervisor restart the process. A member
+// that was removed from the cluster rejoins when it is restarted. The probe therefore fails if the
+// member was removed while it did not respond, because a restart repairs that. It succeeds if a
+// working member was removed, because a restart would undo the removal.
 func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 	node, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool })
 	if ok && node.RemovedWhileUnresponsive() {
@@ -213,7 +218,7 @@ func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 
 // ready serves the readiness probe. A member is ready if it knows a leader and is not lagging
 // behind it. A lack of disk space or memory does not make it unready, because requests go to the
-// leader anyway and outcomes are still accepted.
+// leader anyway, and workers can still report the outcomes of their tasks.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	status := s.cfg.Node.Status()
 	lag := status.CommitIndex - min(status.AppliedIndex, status.CommitIndex)
@@ -249,7 +254,8 @@ func writeText(w http.ResponseWriter, code int, text string) {
 // write sends a response body. It ignores errors, which mean that the client has disconnected.
 func write(w http.ResponseWriter, body []byte) { _, _ = w.Write(body) }
 
-// guarded restricts a route without a gRPC method to callers who have the action on all queues.
+// guarded authorizes a route that has no gRPC method, such as /metrics. The caller must be
+// permitted to perform the action on all queues.
 func (s *Server) guarded(action access.Action, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.cfg.Guard.Request(r, action); err != nil {
@@ -282,7 +288,7 @@ func (s *Server) requireCertificate(next http.Handler) http.Handler {
 		allowedPlaintext := r.TLS == nil && s.cfg.Security.Plaintext
 		if !hasCertificate && !isProbe(r) && !allowedPlaintext {
 			writeError(w, http.StatusUnauthorized, ErrorBody{
-				Code:    16,
+				Code:    16, // codes.Unauthenticated
 				Status:  "UNAUTHENTICATED",
 				Reason:  "no_certificate",
 				Message: "this server requires a client certificate",

@@ -19,14 +19,16 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A writeDecoder decodes a request to any route but a GET. A dropped option could turn a careful
-// request into a destructive one, so:
+// A writeDecoder decodes an HTTP request to any route but a GET into a protobuf request. If it
+// silently dropped an option, such as a filter, a careful request could become a destructive one.
+// It therefore follows these rules:
 //
-//   - A field is honored in the path, the query and the body, and refused if they give it different
-//     values.
-//   - A name that is a field only of other requests is refused.
-//   - Any other name is refused where the OpenAPI description puts the route's fields. Elsewhere it
-//     is ignored, except that a destructive route refuses it if it has a value.
+//   - A field may be given in the path, the query or the body. If two of them give it different
+//     values, the request is refused.
+//   - A name that is not a field of this request, but is a field of another one, is refused.
+//   - The OpenAPI description puts a route's fields either in the body or in the query. Any other
+//     unknown name in that place is refused. In the other place it is ignored, except that a route
+//     that is marked as destructive refuses it if it has a value.
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
@@ -36,8 +38,8 @@ type writeDecoder struct {
 
 	// query has the parameters of the query and of a form that are not ignored.
 	query url.Values
-	// zeros has the fields that the body sets to their default, which a message cannot tell from
-	// unset fields.
+	// zeros has the fields that the body explicitly sets to their default value. A protobuf message
+	// cannot tell those from unset fields, so a different value in the query would go unnoticed.
 	zeros map[slot]bool
 }
 
@@ -55,7 +57,7 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 
 	switch text := bytes.TrimSpace(body); {
 	case len(text) == 0:
-	case d.route.body:
+	case d.route.body: // the route's fields belong in the body, so it must be JSON
 		err = d.readJSON(body, limit)
 	case string(text) == "null": // how some clients encode the absence of a body
 	case isForm(d.http) && text[0] != '{' && text[0] != '[': // curl labels JSON as a form too
@@ -71,6 +73,8 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 		return err
 	}
 
+	// The request has the body's fields at this point. Those of the query and then of the path are
+	// added, and each is compared with any value that is already there.
 	if err := d.setQuery(); err != nil {
 		return fault.Invalid("%v", err)
 	}
@@ -80,14 +84,18 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 	return nil
 }
 
-// addParameters adds a query or a form to d.query. If strict is set, no name is ignored.
+// addParameters adds the parameters of a query or a form to d.query. If strict is set, unknown
+// names are added too instead of being ignored, so that setQuery refuses them.
 func (d *writeDecoder) addParameters(text string, strict bool) error {
 	if text == "" {
 		return nil
 	}
 
 	values, err := url.ParseQuery(text)
-	if err != nil { // the pair that was skipped may be an option
+
+	// ParseQuery skips a malformed pair and returns the others. The skipped pair may be an option,
+	// so the request is refused.
+	if err != nil {
 		return fault.Invalid("invalid query: %v", err)
 	}
 	if d.query == nil {
@@ -117,6 +125,8 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 	reader := fields.Reader{EmptyLists: true, IgnoreOnlyEmpty: d.route.destructive}
 	if !d.route.body {
+		// This route's fields belong in the query, so unknown names in the body may be ignored. A
+		// name that is a field of any request is never ignored.
 		reader.Ignore = func(name string) bool {
 			if isFieldName(firstName(name)) {
 				return false
@@ -144,7 +154,8 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 	return reader.ReadLimited(body, d.request.Interface(), limit)
 }
 
-// setQuery copies the fields of the query to the request, which has those of the body.
+// setQuery copies the fields of the query to the request, which already has the fields of the body.
+// It returns an error if the two give a field different values.
 func (d *writeDecoder) setQuery() error {
 	if len(d.query) == 0 {
 		return nil
@@ -179,8 +190,8 @@ func (d *writeDecoder) setQuery() error {
 	return nil
 }
 
-// copyField copies a field, or the entries of a map. It reports false if the body has given another
-// value or another alternative.
+// copyField copies a field, or the entries of a map, from the query's message to the body's. It
+// reports false if the body has a different value, or has set another field of the same oneof.
 func (d *writeDecoder) copyField(
 	from, to protoreflect.Message,
 	field protoreflect.FieldDescriptor,
@@ -210,9 +221,13 @@ func (d *writeDecoder) copyField(
 	return true
 }
 
-// setParameter sets the field in the path. An empty value elsewhere is no conflict, because
-// generated clients send one. Nor is the name in a schedule that was read from the API: putting it
-// under another name copies it.
+// setParameter sets the field whose value is part of the URL path, such as a queue's name. It
+// returns an error if the query or the body gives that field a different value, with two
+// exceptions:
+//
+//   - The other value is empty. Generated clients send an empty value for such a field.
+//   - The body is a schedule that was read from the API, as its revision shows. Putting it under
+//     another name in the path copies the schedule.
 func (d *writeDecoder) setParameter() error {
 	field := d.route.parameter
 	stored, _ := d.request.Interface().(*pb.PutScheduleRequest)

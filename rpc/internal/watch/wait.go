@@ -16,10 +16,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file has the requests that wait for one task: WaitTask, and through Await, those of other
-// services. Both are long polls that use waitUntil, which subscribes to the task's events
-// (dispatcher.go) and checks a condition whenever it may have changed. Each waiting request counts
-// against its team's share of Service.waiters.
+// This file has the requests that wait for one task: WaitTask, and the requests of other services,
+// which call Await. Both are long polls that use waitUntil, which subscribes to the task's events
+// (dispatcher.go) and checks a condition whenever it may have changed.
+//
+// Service.waiters limits the number of waiting requests. Each request counts against the share of
+// its team, which is the set of clients whose tokens can change the same queues.
 
 const (
 	// defaultWait and maxWait are the default and maximum timeouts of WaitTask.
@@ -75,9 +77,10 @@ func WaitDuration(seconds float64) (time.Duration, error) {
 	return time.Duration(seconds * float64(time.Second)), nil
 }
 
-// Await makes a request of another service wait on the leader for up to timeout. It calls check at
-// once, and again when the task changes its state or the channel from the last call is closed. It
-// returns when check returns no channel.
+// Await makes a request of another service wait on the leader for up to timeout. check examines the
+// request's condition. It returns nil to end the wait, or else a channel that is closed when the
+// condition should be checked again. Await calls check at once, when that channel is closed, and
+// when the task changes its state. A timeout is not an error.
 func (s *Service) Await(
 	ctx context.Context,
 	id task.ID,
@@ -109,12 +112,15 @@ func (s *Service) Await(
 // wakeup says why a waiting request checks its condition.
 type wakeup struct {
 	first    bool // it has not waited yet
-	matched  bool // the last notification had an event that it wants
+	matched  bool // the last notification had an event that waitUntil's wants function accepted
 	timedOut bool // this is the last check
 }
 
-// waitUntil calls check at once, after each notification of events, when the channel from its last
-// call is closed, and at the timeout. It returns check's error once check is done or the time is up.
+// waitUntil calls check until check reports done or the timeout has passed, and returns the error
+// of the last call. It calls check at once, after each notification of events that pass the filter,
+// when the channel from the previous call is closed, and at the timeout. wants selects the events
+// that set wakeup.matched.
+//
 // It subscribes before the first check, so that no change is missed in between.
 func (s *Service) waitUntil(
 	ctx context.Context,
@@ -166,7 +172,9 @@ func (s *Service) checkCheckpoint(req *pb.WaitTaskRequest) error {
 			task.MaxEntryName)
 	}
 
-	// Only the leader refuses the request. Another member may lag behind, and its read finds the leader.
+	// Only the leader refuses the request for a low feature level, because another member may not
+	// have applied a raise of the level yet. On such a member, the first read directs the request
+	// to the leader.
 	var level uint32
 	s.node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
 	if level < task.LevelCheckpointEvents && s.node.Serving() {
@@ -197,7 +205,8 @@ func (s *Service) wait(
 
 	var resp *pb.WaitTaskResponse
 	check := func(why wakeup) (done bool, _ <-chan struct{}, err error) {
-		// The first read is linearizable. Later reads follow events that this member has applied.
+		// The first read must be linearizable, so that it reflects every earlier write. Later reads
+		// may use the local state, because they follow events that this member has already applied.
 		stale := !why.first
 		resp, err = s.read(ctx, target, stale, why.matched)
 		done = err != nil || resp.GetDone()
@@ -213,8 +222,9 @@ func (s *Service) wait(
 	return resp, nil
 }
 
-// refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and
-// the wait is already over, it returns the result, so that clients can still poll.
+// refuseWait handles a request that exceeds the limit on waiting requests. If the request names a
+// checkpoint and its condition is already met, refuseWait returns the result, so that clients can
+// still poll.
 func (s *Service) refuseWait(ctx context.Context, target *awaited) (*pb.WaitTaskResponse, error) {
 	if target.GetCheckpoint() != "" {
 		resp, err := s.read(ctx, target, false /* stale */, false /* left */)
@@ -225,8 +235,9 @@ func (s *Service) refuseWait(ctx context.Context, target *awaited) (*pb.WaitTask
 	return nil, fault.ErrWaiters
 }
 
-// read returns the response for the task's current state. left means that an event has shown the
-// task leaving target.leaves.
+// read returns the response for the task's current state. left is set if an event has shown that
+// the task left the state target.leaves. The wait is then done, even if the task has returned to
+// that state since.
 func (s *Service) read(
 	ctx context.Context, target *awaited, stale, left bool,
 ) (*pb.WaitTaskResponse, error) {
@@ -247,7 +258,8 @@ func (s *Service) read(
 		return resp, nil
 	}
 
-	// The checkpoint is read second, so a task that has ended has its last value.
+	// The checkpoint is read after the task. In the other order, the task could save the checkpoint
+	// and end between the reads, and the response would show an ended task without its last value.
 	err = s.node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
 		entry, err := view.SavedCheckpoint(target.id, target.GetCheckpoint(), target.GetAfter())
 		if entry != nil {
