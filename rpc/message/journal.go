@@ -13,8 +13,12 @@ import (
 )
 
 // This file converts between the API's messages for durable steps and the journal types of package
-// task. The View functions convert entries for responses. The others validate and convert requests:
-// a worker's writes and suspensions, signals, and the results that operators supply.
+// task. A task's journal records its steps, checkpoints, sleeps, signals, messages and children as
+// numbered entries, so that its handler can run again without repeating them. A worker adds to the
+// journal with writes, and suspends the task to wait for entries.
+//
+// The View functions convert entries for responses. The others validate and convert requests: a
+// worker's writes and suspensions, signals, and the results that operators supply.
 
 const (
 	// MaxJournalWrites limits the writes in one WriteJournal request.
@@ -23,8 +27,9 @@ const (
 	JournalPage = task.MaxEntryValue + 4<<10
 )
 
-// keptValues explains a missing value. It names both causes, because the queue's setting may have
-// changed since the task finished.
+// keptValues explains why a finished task no longer has an entry's value. Either the queue did not
+// keep large values, or the size limit was reached. The text names both causes, because the queue's
+// setting may have changed since the task finished.
 const keptValues = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
 
 var entryKinds = [...]pb.JournalEntry_Kind{
@@ -70,7 +75,9 @@ func ViewJournal(page *task.JournalPage) *pb.Journal {
 	return out
 }
 
-// SetJournalVersion adds what a worker needs to update its copy of a journal to a page of changes.
+// SetJournalVersion completes a response that has only the changes to a journal. It adds the
+// journal's version and the numbers of the unchanged entries, which a worker needs to update its
+// copy.
 func SetJournalVersion(out *pb.Journal, changes *task.JournalChanges) {
 	out.Version = changes.Version
 	for _, r := range changes.Unchanged {
@@ -219,7 +226,8 @@ var reopens = [...]pb.JournalWrite_Reopen{
 	task.ReopenAlways:     pb.JournalWrite_always,
 }
 
-// stepRules checks and converts the fields of a write that require task.LevelStepRules.
+// stepRules checks and converts the fields of a write that require at least the feature level
+// task.LevelStepRules. The fields are documented at task.JournalWrite.
 func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	write.Detail = in.GetErrorDetail()
 	write.Confirm = in.GetConfirm()
@@ -252,8 +260,12 @@ func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	case until == nil:
 	case write.Kind != task.EntrySleep || write.Duration != 0:
 		return fault.Invalid("until applies only to a sleep without seconds")
-	case until.GetSeconds() <= 0: // any time in the past ends the sleep at once
-		write.Until = 1
+
+	// Until counts microseconds since 1970, and 0 means that it is not set. A time at or before the
+	// epoch is replaced by the earliest valid one, because any past time ends the sleep at once.
+	case until.GetSeconds() <= 0:
+		const earliestUntil = 1
+		write.Until = earliestUntil
 	default:
 		if write.Until, err = Moment("", "until", until); err != nil {
 			return err
@@ -263,9 +275,15 @@ func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 }
 
 // checkCombination checks that the fields which stepRules has converted suit the kind of the write
-// and each other.
+// and each other. Some cases have two conditions, because two rules share one error message.
 func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 	isRace := write.Kind == task.EntryRace
+	hasCandidates := len(write.Candidates) > 0
+	keepWithoutRace := write.Keep && !isRace
+	stoppedWithoutInterrupt := write.Stopped && !write.Interrupt
+	runWithoutInterruptOrError := write.Run && !write.Interrupt && !write.Failed
+	attemptWithoutError := write.Attempt != 0 && !write.Failed
+
 	switch {
 	case write.Reopen == task.ReopenAlways && !write.Run:
 		return fault.Invalid("reopen always requires run")
@@ -275,16 +293,16 @@ func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 		return fault.OverLimit("error_detail", len(write.Detail), "bytes", task.MaxErrorDetail,
 			"shorten it or leave it out")
 
-	case (len(write.Candidates) > 0) != isRace, write.Keep && !isRace:
+	case hasCandidates != isRace || keepWithoutRace:
 		return fault.Invalid(
 			"candidates is required for the kind race; candidates and keep are not allowed for other kinds")
 
 	case write.Interrupt && (write.Kind != task.EntryStep || write.Failed || len(write.Value) > 0):
 		return fault.Invalid("interrupt applies only to a step without a value or error")
-	case write.Stopped && !write.Interrupt, write.Run && !write.Interrupt && !write.Failed:
+	case stoppedWithoutInterrupt || runWithoutInterruptOrError:
 		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
 
-	case write.Attempt != 0 && !write.Failed, write.Attempt > task.MaxStepAttempt:
+	case attemptWithoutError || write.Attempt > task.MaxStepAttempt:
 		return fault.Invalid("attempt applies only to a step with an error, and is at most %d",
 			task.MaxStepAttempt)
 	case write.DelayRequested && write.Attempt == 0:
@@ -303,14 +321,17 @@ func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 	return nil
 }
 
-// isPlainSleep reports whether the field backoff says that an entry is not the backoff that its
-// name suggests.
+// isPlainSleep reports whether an entry is an ordinary sleep that only looks like a step's backoff.
+// A sleep named "NAME (retry)" is taken to be the backoff between the attempts of the step NAME,
+// but a handler may give its own sleep such a name. The worker then sets backoff to false. If
+// backoff is absent, the name decides.
 func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
 	return backoff != nil && !*backoff && task.NamesBackoff(kind, name)
 }
 
-// LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one.
-// Confirmations are not needed below task.LevelStepRules.
+// LimitWrite adapts a write to the cluster's feature level. It clears the fields that the level
+// does not support and that the write can do without, such as ConfirmsFailures below
+// task.LevelStepRules. It refuses a write that still needs a higher level.
 func LimitWrite(write *task.JournalWrite, level uint32) error {
 	write.ConfirmsFailures = write.ConfirmsFailures && level >= task.LevelStepRules
 	write.DelayRequested = write.DelayRequested && level >= task.LevelFailureStreaks
@@ -349,7 +370,8 @@ func newestOption(child *task.NewTask) (option string, level uint32) {
 	return "", 0
 }
 
-// Start checks and converts the task that a message starts.
+// Start checks and converts the start field of a signal request, which is the task to enqueue if no
+// task has the request's unique key. The task takes its queue and unique key from the request.
 func (l Limits) Start(req *pb.SignalTaskRequest) (*task.NewTask, error) {
 	in := proto.CloneOf(req.GetStart())
 	in.Queue = req.GetQueue()
@@ -390,10 +412,15 @@ func hasDependencies(t *task.NewTask) bool {
 	return len(t.DependsOn)+len(t.Edges) > 0 || t.OnParentFailure != 0
 }
 
-// WriteSize approximates the size of a write in a log entry.
+// WriteSize approximates the size of a write in a log entry, in bytes.
 func WriteSize(write *task.JournalWrite) int {
+	const (
+		fixedSize  = 48 // an allowance for the ID, the token, the flags and the other small fields
+		numberSize = 5  // the longest varint of an entry's 32-bit number
+	)
+
 	entryNumbers := len(write.Forget) + len(write.Cancel) + len(write.Confirm) + len(write.Candidates)
-	size := 48 + 5*entryNumbers
+	size := fixedSize + numberSize*entryNumbers
 	size += len(write.Name) + len(write.Value) + len(write.Detail)
 	size += len(write.Mailbox) + len(write.ForgetPrefix)
 	if write.Child != nil {
@@ -414,8 +441,9 @@ func Suspension(out *task.Outcome, in *pb.Suspension) error {
 	return nil
 }
 
-// MissedSteps returns the names that a task can keep of those that a worker reports. It never
-// fails, because an outcome must not be lost for the sake of a warning.
+// MissedSteps limits a worker's list of the recorded steps that its handler did not reach to what a
+// task can store. It drops the names beyond task.MaxMissedSteps and those that are too long. It
+// never fails: the list is only a warning, and an error would lose the outcome that it comes with.
 func MissedSteps(names []string, level func() uint32) []string {
 	if len(names) == 0 || level() < task.LevelStepRepairs {
 		return nil
@@ -437,8 +465,10 @@ func CompleteStep(req *pb.CompleteStepRequest) (cmd *task.CompleteStep, err erro
 	return cmd, err
 }
 
-// SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It
-// ignores a malformed lease, like any other that is not held, so the error is always nil.
+// SetAddedBy copies the added_by field of each requested task to its converted task. The field
+// names the lease of the running task that makes the request, which allows it to add to a closed
+// batch. A lease with a malformed task ID is ignored, like any other lease that is not held, so the
+// error is always nil.
 func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) error {
 	for i, requested := range in {
 		lease := requested.GetAddedBy()
