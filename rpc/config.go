@@ -44,14 +44,15 @@ type Config struct {
 	// Logger is required.
 	Logger *slog.Logger
 
-	// Registerer registers the API's metrics, and Gatherer supplies /metrics. Either may be nil,
-	// which disables it.
+	// Registerer registers the API's metrics. If it is nil, they are not registered.
 	Registerer prometheus.Registerer
-	Gatherer   prometheus.Gatherer
+
+	// Gatherer supplies the metrics at /metrics. If it is nil, that path is not served.
+	Gatherer prometheus.Gatherer
 
 	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen,
-	// and the rest share one label. The default is 100. It also limits the labels of schedules and
-	// kinds.
+	// and the rest share one label. The same number limits the labels of schedules and of kinds.
+	// The default is 100.
 	MetricQueues int
 
 	// Limits are the size limits of a request.
@@ -65,9 +66,9 @@ type Config struct {
 	// MemoryLimit, from 16 to 512 MiB.
 	RequestMemory int64
 
-	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts
-	// in the Host and Origin headers. "*" turns the check off. If HTTPAddr is not a loopback address,
-	// the headers are checked only if this is set.
+	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials
+	// accepts in the Host and Origin headers. "*" turns the check off. If HTTPAddr is not a
+	// loopback address, the headers are checked only if AllowedHosts is set.
 	AllowedHosts []string
 
 	// Dashboard serves the page at / and its files under /dashboard/. It may be nil.
@@ -128,8 +129,9 @@ type Config struct {
 	// link to it.
 	DashboardURL string
 
-	// Reword, if set, rewrites the text of each error that a client receives. An embedded server
-	// replaces the names of flags with it.
+	// Reword, if set, rewrites the text of each error that a client receives. Errors name the flags
+	// of the rowlock command, which an embedded server does not have, so an embedded server uses
+	// Reword to replace those names.
 	Reword func(string) string
 
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
@@ -214,19 +216,21 @@ func CheckAllowedHosts(hosts []string) error {
 	return err
 }
 
-// concurrencyLimits limits concurrent requests and connections.
+// concurrencyLimits limits concurrent requests and connections. A request is "long" if the caller
+// controls its duration, as with a stream or a long poll. Any other request is "short".
 type concurrencyLimits struct {
 	streams int // all requests, per connection
 	long    int // long requests, per connection
 	waiting int // waiting WaitTask requests per member, and separately waiting Lease requests
-	short   int // other unary requests of teams per member; 0 means no limit
+	short   int // short requests per member of callers with only some queues; 0 means no limit
 	conns   int // client connections per port; 0 means no limit
 	http    int // long HTTP requests, each of which uses a connection and thus a file descriptor
 	perLane int // forwarded long requests that share a connection
 }
 
-// memoryPerCall is the part of the memory limit that allows one concurrent request of each kind. A
-// request needs about 16 KiB for its goroutine and stream, which no budget counts.
+// memoryPerCall derives request limits from the memory limit: for every memoryPerCall bytes, a
+// member allows one more short request and one more waiting request of each kind. A request needs
+// about 16 KiB for its goroutine and stream, which no memory budget counts.
 const memoryPerCall = 96 << 10
 
 // within lowers the limits so that concurrent requests cannot exhaust a small memory limit.
@@ -234,9 +238,12 @@ func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 	r.short = int(min(max(memoryLimit/memoryPerCall, 1), 1<<20))
 	r.waiting = min(r.waiting, r.short)
 
-	// Even a request that is refused has a goroutine for a moment. Clients queue the requests beyond
-	// this limit.
+	// Even a request that is refused has a goroutine for a moment, so the HTTP/2 streams of a
+	// connection are limited too. A gRPC client queues the requests that exceed the stream limit.
 	r.streams = min(r.streams, 2*max(r.short, members.LongLane))
+
+	// Long requests may use only part of a connection's streams. If they used all, short requests
+	// would queue behind them, and the server would appear dead.
 	r.long = min(r.long, r.streams*5/8)
 	return r
 }
@@ -253,13 +260,15 @@ func defaultConcurrencyLimits() concurrencyLimits {
 		perLane: members.LongLane,
 	}
 
+	// Each long HTTP request occupies a file descriptor, and together they may use half of the
+	// limit.
 	var files syscall.Rlimit
 	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
 	if err == nil && files.Cur/2 < uint64(limits.http) {
 		limits.http = int(files.Cur / 2)
 	}
-	// Each of the two ports gets a third, which leaves a third for the log, the state and the other
-	// members.
+	// The gRPC port and the HTTP port each get a third of the file descriptors. That leaves a third
+	// for the log, the state and the connections to other members.
 	if files.Cur > 0 && files.Cur/3 < uint64(limits.conns) {
 		limits.conns = int(files.Cur / 3)
 	}

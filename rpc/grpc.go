@@ -31,8 +31,13 @@ import (
 )
 
 // This file builds a member's two gRPC servers, one for clients and one for the other members, and
-// has the interceptor through which their requests pass. Both have the clients' services, because
-// members forward requests to the leader.
+// has the interceptor through which their requests pass. Both servers have the services that
+// clients call, because members forward requests to the leader.
+//
+// A request is "long" if the caller controls its duration, as with a stream or a long poll. Any
+// other request is "short". The two are limited separately, so that long requests cannot block
+// short ones. The "gateway" is the JSON API on the HTTP port, which calls the clients' server
+// within the process.
 
 // innerBuffer is the buffer size of the gateway's in-process connections.
 const innerBuffer = 256 << 10
@@ -40,9 +45,14 @@ const innerBuffer = 256 << 10
 // newGRPC returns the gRPC server for clients.
 func (s *Server) newGRPC() *grpc.Server {
 	interceptor := s.newInterceptor(access.Clients)
+
+	// The API port also accepts enqueue connections, which carry Enqueue requests without gRPC.
+	// They share the port's credentials and the interceptor, so they are set up before the server.
 	s.enqueues = s.newEnqueueConns(interceptor)
 	credentials := s.enqueues.Credentials(s.cfg.Security.Credentials())
 	server := s.bareGRPC(interceptor, grpc.Creds(credentials))
+
+	// The gateway calls the handlers of short requests directly, without a connection.
 	s.direct = server.direct
 
 	s.health = health.NewServer()
@@ -79,8 +89,9 @@ func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
 // advertisedHTTP returns the address at which clients reach this member's HTTP port.
 func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
 
-// advertise returns the address to dial for a listener. A wildcard is not an address, and no
-// certificate lists it, so it is replaced by the host at which members reach Raft, if there is one.
+// advertise returns the address that others should dial to reach a listener at addr. The host is
+// AdvertiseHost if that is set. Otherwise a wildcard host such as 0.0.0.0, which others cannot dial
+// and no certificate lists, is replaced by the host of this member's Raft address, if it has one.
 func (s *Server) advertise(addr string) string {
 	listening, port, err := net.SplitHostPort(addr)
 	host := s.cfg.AdvertiseHost
@@ -256,19 +267,23 @@ type interceptor struct {
 	log     *slog.Logger
 	now     func() time.Time
 
-	leaderAPI func() string
-	forward   *members.Forwarder
-	timeline  func() uint64 // returns this member's current timeline
-	long      *members.LongCalls
-	short     *teamCalls
-	guard     *access.Guard
-	port      access.Port
-	budget    *intake.Budget
-	reword    rewording
+	leaderAPI func() string      // returns the leader's API address
+	forward   *members.Forwarder // forwards requests to the leader
+	timeline  func() uint64      // returns this member's current timeline
+	long      *members.LongCalls // limits the long requests of each connection
+	short     *teamCalls         // limits the short requests of callers with only some queues
+	guard     *access.Guard      // authenticates and authorizes callers
+	port      access.Port        // whether this server is for clients or for members
+	budget    *intake.Budget     // limits the memory of requests
+	reword    rewording          // applies Config.Reword
 
+	// checkCluster refuses most methods if this server may have started a second cluster by
+	// accident.
 	checkCluster func(method string) error
 
-	authenticating, reflecting atomic.Int32 // requests in progress
+	// authenticating counts the requests that wait for authentication.
+	// reflecting counts the open streams of the reflection service.
+	authenticating, reflecting atomic.Int32
 }
 
 // unary intercepts a unary request.
@@ -280,11 +295,17 @@ func (i *interceptor) unary(
 ) (reply any, err error) {
 	begin := i.now()
 	i.metrics.countStarted(info.FullMethod)
+
+	// The request is bound to the current timeline (the cluster's history since the last restore)
+	// before it reads any state.
 	ctx = node.BeginCall(access.ArrivedOn(ctx, i.port), i.timeline())
 
 	// A panic is recovered within this function, so that it is counted like any other error.
 	func() {
 		defer i.recover(&err)
+
+		// This check precedes authorization. An accidental second cluster knows none of the
+		// clients' tokens, and a client that is denied does not try another member.
 		if err = i.checkCluster(info.FullMethod); err != nil {
 			return
 		}
@@ -299,10 +320,13 @@ func (i *interceptor) unary(
 			handler = i.short.limited(info.FullMethod, handler)
 		}
 
+		// The forwarder either sends the request to the leader or calls guarded on this member. The
+		// guard runs before deduplicated, which needs the caller's identity to scope request IDs.
 		guarded := i.guard.Unary(i.port, info.FullMethod, deduplicated(handler))
 		reply, err = i.forward.Unary(ctx, req, info, guarded)
 	}()
 
+	// Denied counts and logs the error only if this member denied access.
 	i.guard.Denied(ctx, i.port, info.FullMethod, err)
 	err = i.finish(info.FullMethod, false /* stream */, begin, err, func(hint metadata.MD) error {
 		return grpc.SetTrailer(ctx, hint)
@@ -334,6 +358,9 @@ func (i *interceptor) stream(
 			return
 		}
 		defer release()
+
+		// A stream may have been opened before the server found that it may be a second cluster, so
+		// the check is repeated for each message.
 		limited = checkedStream{limited, info.FullMethod, i.checkCluster}
 
 		var end func()

@@ -68,6 +68,8 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	var meters []task.QueueMeter
 	var sessions []task.Session
 	c.node.Machine(func(m *task.Machine) { sessions = m.Sessions() })
+
+	// MeterQueues returns the queue number from which to continue, or 0 after the last queue.
 	for from, more := uint32(0), true; more; more = from != 0 {
 		c.node.Machine(func(m *task.Machine) { meters, from = m.MeterQueues(meters, from, step) })
 	}
@@ -100,8 +102,9 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
-// examine adds the verdicts, symptoms and due times to the samples. A queue that cannot be read
-// gets no verdict.
+// examine adds to each sample the queue's verdict (the word for its health), its symptoms (signs of
+// failing or hung tasks and of open circuit breakers) and the time since which a task has been due.
+// A queue that cannot be read gets no verdict.
 func (c *queueCollector) examine(samples []queueSample, now time.Time) {
 	_ = c.node.Read(context.Background(), true /* stale */, func(view *raftfsm.View) error {
 		exam := diagnosis.NewExaminer(view, c.node.Sessions(), now, func(string) bool { return false })
@@ -134,7 +137,10 @@ type queueSample struct {
 	workers    uint32
 	hasWorkers bool // whether workers is valid
 
-	verdicts map[queueVerdict]int // the number of queues with each
+	// verdicts counts the queues with each verdict. Only a merged sample covers more than one
+	// queue.
+	verdicts map[queueVerdict]int
+
 	stuck    bool
 	dueSince task.Time // 0 if no task is due
 	symptoms diagnosis.Symptoms
@@ -142,19 +148,22 @@ type queueSample struct {
 	breakerTasks uint64 // pending tasks that wait for an open breaker
 }
 
-// queueLabels bounds the size of a scrape. It gives stuck queues, those with a warning and then the
-// busiest ones their own labels, and sums the rest under otherQueues.
+// queueLabels bounds the size of a scrape. At most limit queues get their own label: first the
+// stuck ones, then those with a warning, and then the busiest. The rest are summed under
+// otherQueues. A queue keeps its label until another is twice as busy, so that labels do not change
+// at every scrape.
 //
-// A queue keeps its label until another is twice as busy. Counters must never decrease, so
-// otherQueues accumulates only the increases that occur while a queue has no label. Earlier counts
-// do not move when a queue gains or loses its label.
+// A Prometheus counter must never decrease, but a plain sum over the unlabelled queues would when
+// one of them gains a label. The counters of otherQueues therefore accumulate only the increases
+// that occur while a queue has no label.
 type queueLabels struct {
 	limit int
 
-	// named has the queues with their own label. It is nil until the limit is first exceeded.
+	// named has the numbers of the queues with their own label. It is nil until the limit is first
+	// exceeded.
 	named map[uint32]bool
 
-	// last has every queue's totals at the previous scrape.
+	// last has every queue's totals at the previous scrape, by queue number.
 	last map[uint32]task.QueueTotals
 
 	// other has the totals that are exported under otherQueues.
@@ -162,14 +171,14 @@ type queueLabels struct {
 }
 
 // apply returns the samples to export: those with their own label, and one for the rest if the
-// limit has ever been exceeded. It reorders all.
+// limit has ever been exceeded. It sorts its argument in place.
 func (l *queueLabels) apply(all []queueSample) []queueSample {
 	if len(all) <= l.limit && l.named == nil {
 		return all
 	}
 
-	// A queue's rank is its activity. The top two bits put stuck queues first, and then those with a
-	// warning.
+	// A queue's rank is its number of live and recently finished tasks, doubled if it already has a
+	// label. The top two bits put stuck queues first, and then those with a warning.
 	rankOf := func(sample *queueSample) uint64 {
 		rank := sample.Recent + 1
 		for _, live := range sample.Live {
@@ -178,7 +187,7 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		if l.named[sample.Number] {
 			rank *= 2
 		}
-		if sample.stuck { // its alert must name it
+		if sample.stuck { // without a label, the alert could not name the stuck queue
 			rank |= 1 << 63
 		} else if sample.symptoms.Warns() {
 			rank |= 1 << 62
@@ -201,6 +210,8 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 			named[sample.Number] = true
 			continue
 		}
+
+		// Add only the increase of this queue's counters since the previous scrape.
 		before := l.last[sample.Number]
 		l.other.Add(&sample.QueueTotals, &before)
 		others.merge(sample)

@@ -12,16 +12,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxScheduleGroups limits the queues by which alerting schedules without their own label are counted.
+// maxScheduleGroups limits the queue labels of rowlock_schedules_alerting, which counts by queue
+// the alerting schedules that have no label of their own.
 const maxScheduleGroups = 1000
 
-// scheduleCollector exports the health of schedules on the leader. At most limit schedules get
-// their own label, alerting ones first. The other alerting ones are counted by queue, so that an
-// outage in one queue does not hide a failure in another. The totals count all schedules.
+// scheduleCollector exports the health of schedules on the leader. A schedule is "alerting" while
+// it has a problem that no operator has acknowledged, and for a short time after the problem has
+// ended.
 //
-// The rules treat each label as an alert of its own. An alerting schedule therefore keeps its
-// label, or its alert would resolve while it fails. One that has recovered without a label gets
-// none, or the end of an outage would fire new alerts.
+// At most limit schedules get their own label, alerting ones first. The other alerting ones are
+// counted by queue, so that an outage in one queue does not hide a failure in another. The totals
+// count all schedules.
+//
+// Prometheus alerting rules raise a separate alert for each label, which constrains how labels may
+// move. An alerting schedule keeps its label, because losing it would resolve the alert while the
+// schedule still fails. A schedule that had no label during its problem gets none while it is
+// recovering, because the end of an outage would otherwise fire new alerts.
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
@@ -95,13 +101,20 @@ type namedHealth struct {
 
 // scheduleScrape collects the health of all schedules for one scrape.
 type scheduleScrape struct {
-	limit    int
-	previous map[task.ID]bool // see scheduleCollector.previous
-	current  map[task.ID]bool // becomes previous for the next scrape
+	limit int
+
+	// previous has the schedules that were alerting at the previous scrape, and whether each had a
+	// label.
+	previous map[task.ID]bool
+	current  map[task.ID]bool // the same for this scrape
 	totals   map[string]int   // by verdict
 
 	// The candidates for a label, in their order of precedence. Each list has at most limit entries.
-	kept, unhealthy, ended, acknowledged, others []namedHealth
+	kept         []namedHealth // alerting, and had a label while alerting at the previous scrape
+	unhealthy    []namedHealth // alerting, with a current problem
+	ended        []namedHealth // newly alerting, for a problem that has already ended
+	acknowledged []namedHealth // unhealthy, but not alerting
+	others       []namedHealth // neither unhealthy nor alerting
 
 	// A schedule counts as unlabelled until assignLabels gives it a label.
 	unlabelledUnhealthy float64
@@ -211,7 +224,8 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(c.grouped, scrape.byQueue[queue], queue)
 	}
 
-	// This is exported even if it is 0, because it tells the rules that this version has the metric.
+	// This series is exported even if it is 0, because its presence tells the alerting rules that
+	// the server's version has this metric.
 	gauge(c.grouped, ungrouped, otherQueues)
 }
 

@@ -21,7 +21,9 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// scheduleService implements rowlock.v1.ScheduleService.
+// scheduleService implements rowlock.v1.ScheduleService. A tick is one scheduled time of a
+// schedule. The service computes a schedule's next tick and its time zone offset, and passes them
+// to the state machine in the command.
 type scheduleService struct {
 	pb.UnimplementedScheduleServiceServer
 	node   node.Lessor
@@ -29,7 +31,9 @@ type scheduleService struct {
 	now    func() time.Time
 	waits  *diagnosis.Waits
 
-	nameLocks [256]longlock.Mutex // indexed by the hash of a schedule's name; see change
+	// nameLocks serializes the commands on each schedule; change gives the reason. It is indexed by
+	// the hash of a schedule's name.
+	nameLocks [256]longlock.Mutex
 }
 
 // PutSchedule creates or replaces a schedule.
@@ -44,8 +48,9 @@ func (s *scheduleService) PutSchedule(
 		return nil, err
 	}
 
-	// A cluster below LevelFeatures is new, and its level is about to rise. If it rises too little,
-	// the proposal is rejected and retried.
+	// The feature level decides which options the command may use. A cluster below LevelFeatures is
+	// new, and its level is about to rise, so the command is built for the highest level that this
+	// version supports. If the level rises less than that, the proposal is rejected and retried.
 	level := featureLevel(s.node)
 	if level < task.LevelFeatures {
 		level = task.SupportedLevel
@@ -59,6 +64,8 @@ func (s *scheduleService) PutSchedule(
 	if err != nil {
 		return nil, err
 	}
+
+	// A tick has no caller to authorize, so the templates of a restricted caller are marked here.
 	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 
@@ -111,12 +118,16 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 
 	var unchanged bool
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
-		unchanged = v.HasSchedule(cmd) && !v.HasResponse(request) // a retry is reported as replayed
+		// A retry of a request that was already applied also finds the schedule unchanged. It is
+		// proposed anyway, so that the response is marked as replayed.
+		unchanged = v.HasSchedule(cmd) && !v.HasResponse(request)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
+	// Nothing is proposed, so there is nothing to audit, and the permissions must be checked here.
 	if unchanged {
 		node.SkipAudit(ctx)
 		return permit.From(ctx).Commands(ctx, cmd)
@@ -129,8 +140,8 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 	return err
 }
 
-// offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the
-// schedule may fire.
+// offsetOfDueTick returns the time zone offset at the stored schedule's next tick. If that tick is
+// due when the schedule is replaced, the command may fire it, and needs the offset to do so.
 func (s *scheduleService) offsetOfDueTick(
 	ctx context.Context,
 	cmd *task.PutSchedule,
@@ -144,8 +155,13 @@ func (s *scheduleService) offsetOfDueTick(
 	return offset, err
 }
 
-// checkTicks refuses a schedule without a future tick, unless it exists with the same spec or is
-// skipped. A schedule that exists is never skipped, because it would keep firing at its old times.
+// checkTicks refuses a schedule that has no future tick, with two exceptions:
+//
+//   - The schedule already exists with the same spec, so the request does not change its ticks.
+//   - maySkip is set, the schedule does not exist, and it had ticks in the past. checkTicks then
+//     reports it as skipped, and the caller does not store it.
+//
+// A schedule that exists is never skipped, because it would keep firing at its old times.
 func (s *scheduleService) checkTicks(
 	ctx context.Context,
 	cmd *task.PutSchedule,
@@ -183,8 +199,8 @@ func (s *scheduleService) checkTicks(
 		"spec.end_at is before the first tick: the schedule would never fire%s", remedy)
 }
 
-// clock returns the time after which to look for ticks: the wall clock or the state time, whichever
-// is later.
+// clock returns the time after which to look for ticks: the current time or the time that the log
+// last recorded, whichever is later.
 func (s *scheduleService) clock(ctx context.Context) (now task.Time, err error) {
 	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
@@ -288,6 +304,8 @@ func (s *scheduleService) ListSchedules(
 	}
 
 	var (
+		// The callbacks below share these variables: fetch creates an examiner for each view,
+		// visible computes a schedule's health with it, and add puts that health into the response.
 		examiner *diagnosis.Examiner // for the view of the last fetch
 		health   *pb.ScheduleHealth  // of the schedule that was last found visible
 		size     int                 // of the response, in bytes
@@ -342,7 +360,8 @@ func (s *scheduleService) PauseSchedule(
 
 	earlier := s.earlierPause(ctx, req.GetName())
 
-	// The schedule takes the reason from the request's audit note.
+	// The command has no field for the reason. The schedule takes the reason from the audit note
+	// that is proposed with the command.
 	cmd := &task.SetSchedulePaused{Name: req.GetName(), Paused: true}
 	if _, err := s.change(ctx, req.GetName(), req.GetRequestId(), cmd); err != nil {
 		return nil, err
@@ -359,8 +378,8 @@ func (s *scheduleService) ResumeSchedule(
 		return nil, err
 	}
 
-	// The next tick is computed from the stored schedule, so start again if that has changed before
-	// the command is applied.
+	// The next tick is computed from the stored schedule. If the schedule changes before the
+	// command is applied, the state machine returns ResolveAgain, and the tick is computed again.
 	for round := 1; ; round++ {
 		cmd, err := s.resume(ctx, req.GetName())
 		if err != nil {
@@ -449,6 +468,9 @@ func (s *scheduleService) ListScheduleHistory(
 		if err := permit.From(ctx).Schedule(v, name); err != nil {
 			return false, err
 		}
+
+		// The ledger is the schedule's record of its ticks. at.a is the sequence number of the last
+		// entry that was returned.
 		entries, ok := v.ScheduleLedger(name, at.a, limit)
 		if !ok {
 			return false, noSchedule(name)
@@ -516,9 +538,11 @@ func (s *scheduleService) TriggerSchedule(
 	switch {
 	case item.Code != task.OK:
 		return nil, message.TickError(req.GetName(), item)
-	case item.ID == 0:
+	case item.ID == 0: // no run was created yet
 		out.Queued = true
 	default:
+		// item.Other says whether the run is a task, a workflow or a batch, and each has its own
+		// field.
 		field := message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId)
 		*field = item.ID.String()
 	}

@@ -37,7 +37,10 @@ func CheckURL(text string) error {
 	return nil
 }
 
-// message is the JSON body of a notification.
+// message is the JSON body of a notification, which tells the receiver (the service behind an
+// alert's webhook) how the alert's causes have changed. A cause is one condition of one queue,
+// schedule or member. A cause fires until it is resolved. Before that, it may be "recovered": its
+// condition no longer holds, but the alert has not resolved it yet.
 type message struct {
 	ID        string    `json:"id"` // unchanged when the notification is resent
 	Alert     string    `json:"alert"`
@@ -50,8 +53,10 @@ type message struct {
 	// cause remains.
 	Resolved []Cause `json:"resolved,omitempty"`
 
-	all       []Cause // includes the recovered and the resolved causes
-	dashboard string  // see Keeper.LinkTo
+	all []Cause // includes the recovered and the resolved causes
+
+	// dashboard is the URL to which the notification links, or empty; see Keeper.LinkTo.
+	dashboard string
 }
 
 // The statuses of a notification.
@@ -61,7 +66,9 @@ const (
 	test     = "test"
 )
 
-// messages returns the requests of the notification that is due. PagerDuty takes one for each change.
+// messages returns the webhook requests that deliver the record's undelivered notification.
+// PagerDuty gets one request for each cause that has begun or ended. The other formats get one
+// request for all causes.
 func (r *Record) messages(clusterID string, now time.Time) (messages []*message) {
 	add := func(id string, causes ...Cause) {
 		part := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}
@@ -81,7 +88,8 @@ func (r *Record) messages(clusterID string, now time.Time) (messages []*message)
 		}
 	}
 
-	// Resolve the one incident that all causes shared; see Record.Shared.
+	// Version 0.4.0 reported all causes of an alert under one identity. If the receiver may still
+	// have an open incident with that identity, an extra request resolves it.
 	if r.Shared {
 		add(r.Due+"-shared", Cause{Over: true, Since: now.Add(-ResolveDelay)})
 	}
@@ -117,8 +125,9 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 	known := m.section(" still fires:", m.known(), (*Cause).line)
 	m.Text = strings.Join(slices.Concat(news, known), "\n")
 
-	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert
-	// fires.
+	// A recovered cause that the receiver already knows is left out of Causes, because its
+	// condition no longer holds. If that would leave a firing alert without any cause, all causes
+	// stay.
 	holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered })
 	if len(holding) > 0 {
 		m.Causes = holding
@@ -160,12 +169,13 @@ func (m *message) section(heading string, causes []Cause, line func(*Cause) stri
 
 // line describes a cause as an item of a list.
 func (c *Cause) line() string {
-	// A cause with one of these conditions has ended if it is not found. With any other condition, its
-	// state may just be unknown.
+	// A cause counts as recovered when an evaluation no longer finds it. For these conditions, that
+	// proves that the problem has ended. For any other condition, the value may just be unknown, so
+	// the line does not say "ended".
 	definite := []string{Schedule, Failing, Hung, BreakerOpen, omitted}
 
 	switch {
-	case c.Acknowledgement != nil:
+	case c.Acknowledgement != nil: // the problem continues, so the line keeps its details
 	case c.Over:
 		return "- " + c.name()
 	case c.recovered && slices.Contains(definite, c.Condition):
@@ -214,6 +224,9 @@ func mayCall(to netip.Addr) bool {
 	if to.IsLinkLocalUnicast() || to.IsMulticast() || to.IsUnspecified() {
 		return false
 	}
+
+	// The metadata services of AWS over IPv6 and of Alibaba Cloud are outside the link-local
+	// ranges.
 	return !netip.MustParsePrefix("fd00:ec2::/32").Contains(to) &&
 		!netip.MustParsePrefix("100.100.100.0/24").Contains(to)
 }

@@ -38,7 +38,7 @@ const (
 	retryNoMemory   = 5 * time.Second
 )
 
-// The limit and the remedy for errors from lower layers.
+// These texts are appended to errors from lower layers, to name the limit and the remedy.
 const (
 	adviceOverloaded = " (limit 8 to 64 MiB, depending on --memory-limit, or 262,144 commands): retry later, or send fewer requests at once"
 	adviceNoSpace    = " (limit --min-free): free disk space or shorten retention; see 'rowlock doctor'"
@@ -99,14 +99,16 @@ var codeStatus = map[task.Code]codeReason{
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
 	task.TickRanEarly:      {codes.FailedPrecondition, "tick_ran_early"},
-	// Callers get nodeerror.ErrOverloaded instead of this code.
+	// TimeRewinding is converted to nodeerror.ErrOverloaded before it reaches a caller, so this
+	// entry is only a fallback.
 	task.TimeRewinding: {codes.FailedPrecondition, "wrong_state"},
 	task.ScheduleEnded: {codes.FailedPrecondition, "schedule_ended"},
 }
 
 // Status converts an error to the status that callers receive. It returns nil for nil.
 func Status(err error) *status.Status {
-	if err == nil { // return early, because the targets of errors.As are allocated
+	// Success is the common case, and typedStatus would allocate the targets of errors.As for it.
+	if err == nil {
 		return nil
 	}
 	if s := typedStatus(err); s != nil {
@@ -121,9 +123,11 @@ func Status(err error) *status.Status {
 	return withInfo(codes.Internal, "internal", "internal error: "+err.Error(), nil)
 }
 
-// typedStatus converts the errors that have a type of their own. It returns nil for any other error.
+// typedStatus converts the errors that have a type of their own. It returns nil for any other
+// error.
 //
-// The order of the cases matters, because an error can wrap that of a later case.
+// One error can match several cases, because it may wrap an error of another type. The wrapping
+// type adds details, so its case must come first.
 func typedStatus(err error) *status.Status {
 	var (
 		inGraph     *InGraph
@@ -246,9 +250,12 @@ func taskStatus(e *Task) *status.Status {
 
 const reasonQuota = "quota_exceeded"
 
-// quotaStatus converts the refusal by a quota. Only the limits that a client can wait for have a
-// retry delay, because clients retry those automatically. They share their reasons with the
-// corresponding limits of tokens and of the cluster.
+// quotaStatus converts the error of a request that a quota refused.
+//
+// Clients automatically retry an error that has a retry delay, so a status gets a delay only if
+// waiting can help, as with a rate or the number of sessions. These statuses have the reasons
+// rate_limited and too_many_sessions, like the corresponding limits of access tokens and of the
+// cluster. Any other limit has the reason quota_exceeded.
 func quotaStatus(e *task.QuotaError) *status.Status {
 	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
 	if e.Limit == task.LimitRate || e.RetryAfter > 0 {
@@ -342,9 +349,9 @@ func Reason(s *status.Status) string {
 	return ""
 }
 
-// ErrLeaderReplaced ends a request that was forwarded to a leader that went silent and has a
-// successor. Its detail tells clients to retry at the same member, because the next address in
-// their list may be the former leader's.
+// ErrLeaderReplaced ends a request that this member forwarded to a leader that then stopped
+// responding and was replaced. The metadata retry=here tells clients to retry at this member. They
+// would otherwise try the next address in their list, which may be the former leader's.
 var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome",
 	"the leader was replaced, and the outcome of the request is unknown",
 	map[string]string{"retry": "here"}).Err()
@@ -395,8 +402,9 @@ func OfService(code codes.Code) bool {
 	return false
 }
 
-// IsRefusal reports whether clients conclude from a non-nil error that nothing was applied under
-// the request's ID or sequence.
+// IsRefusal reports whether a non-nil error tells clients that their request was definitely not
+// applied: nothing is recorded under its request ID or producer sequence number. It returns false
+// for errors that leave the outcome unknown, such as a timeout.
 func IsRefusal(err error) bool {
 	s := Status(err)
 	switch s.Code() {
