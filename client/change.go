@@ -9,6 +9,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the calls that change tasks by ID. Most take a list of IDs, and the servers accept
+// or refuse each task separately. Those calls share the function change, which splits a long list
+// into several requests and collects one Change per task.
+
 // maxChange is the maximum number of tasks in one request. Longer lists are split.
 const maxChange = 1_000
 
@@ -17,7 +21,9 @@ type Change struct {
 	ID string `json:"id"`
 	// NewID is the ID of the new task, if the retry created one.
 	NewID string `json:"new_id,omitempty"`
-	Err   error  `json:"-"`
+
+	// Err is the reason why the change to this task was refused, or nil.
+	Err error `json:"-"`
 }
 
 // Cancel cancels unfinished tasks, and notifies the workers of running ones. Like all methods that
@@ -110,7 +116,8 @@ func correct(
 		unsent[i] = convert[rowlockv1.Correction](&correction)
 	}
 
-	// change passes the IDs in order, so they belong to the first of the unsent corrections.
+	// change splits only the IDs, and passes the parts in order. The IDs of each part therefore
+	// belong to the corrections at the front of unsent.
 	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		part := unsent[:len(ids)]
 		unsent = unsent[len(ids):]
@@ -132,7 +139,8 @@ func (c *Client) DeleteInState(ctx context.Context, state State, ids ...string) 
 	return c.deleteTasks(ctx, state.proto(), ids)
 }
 
-// deleteTasks deletes tasks. If only names a state, the servers refuse tasks in any other state.
+// deleteTasks deletes tasks. Unless only is Task_unspecified, the servers refuse the tasks that are
+// in any other state.
 func (c *Client) deleteTasks(
 	ctx context.Context,
 	only rowlockv1.Task_State,
@@ -172,7 +180,7 @@ func change(
 ) ([]Change, error) {
 	changes := make([]Change, 0, len(ids))
 	partial := PartialError{Total: len(ids)}
-	part := 0
+	part := 0 // counts the requests, because each needs its own request ID
 
 	for chunk := range slices.Chunk(ids, maxChange) {
 		results, err := call(chunk, requestPart(ctx, part))
@@ -217,10 +225,12 @@ func (c *Client) Reschedule(ctx context.Context, id string, schedule Schedule) e
 	return err
 }
 
-// request returns a request that does not name its task yet.
+// request converts s to a request. The caller adds the fields that identify the task.
 func (s Schedule) request(ctx context.Context) *rowlockv1.RescheduleTaskRequest {
+	// A negative delay means "now". It cannot be sent as zero, because a request with a priority and
+	// no time would keep the task's run time.
 	if s.Delay < 0 {
-		s.Delay = time.Nanosecond // zero could keep the run time
+		s.Delay = time.Nanosecond
 	}
 	req := convert[rowlockv1.RescheduleTaskRequest](&s)
 	req.RequestId = requestID(ctx)

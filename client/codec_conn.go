@@ -19,7 +19,10 @@ import (
 // decodeResponse list the messages that carry a program's data; all others pass through unchanged.
 // The fields of journals, signals and streams are handled in codec_conn_journal.go.
 //
-// A codec works on bytes, so a field that is given as a JSON value is serialized first.
+// A codec works on bytes, so a field that is given as a JSON value is serialized first. With the
+// bytes, the codec receives a subject: a string that says what the data is, such as "payload:KIND"
+// or "result:TASK-ID". Data must be decoded with the subject with which it was encoded. "Plain"
+// data is data that has not been encoded.
 
 // codecConn is a connection that encodes the payloads and results in unary requests. It covers the
 // whole API, including calls through the generated stubs.
@@ -27,13 +30,18 @@ type codecConn struct {
 	grpc.ClientConnInterface
 	codec Codec
 
-	// decodes enables decoding of responses. Data that cannot be decoded is left unchanged. Client's
-	// own methods use Client.task instead, which also reports the error.
+	// decodes makes the connection decode responses too. Data that cannot be decoded is left
+	// unchanged, and the error is lost. The Client's methods that read tasks need that error, so they
+	// use a connection without decodes, and decode the data themselves (Client.task).
 	decodes bool
 }
 
-// withCodec returns the pool wrapped in the configured codec. Calls are compared before the codec,
-// whose output may be random.
+// withCodec returns the pool wrapped in the configured codec. An empty keyring, which is the
+// default codec, encodes nothing and needs no wrapper.
+//
+// The outermost layer, namedConn, compares requests to detect a request ID that is reused for a
+// different call. It must see them before they are encoded, because a codec may encode the same
+// request differently each time.
 func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
 	if keys, ok := p.config.Codec.(*keyring.Keyring); ok && keys.IsEmpty() {
 		return namedConn{p, p}
@@ -222,8 +230,12 @@ func scheduleTasks(schedule interface {
 	return append(tasks, batch.GetTasks()...)
 }
 
-// schedule encodes the payloads of a schedule's tasks. If the stored schedule has the same payload,
-// its encoding is reused. Otherwise a random nonce would make an identical put look like a change.
+// schedule encodes the payloads of a schedule's tasks, in place. It refuses a payload whose
+// placeholders the servers could no longer expand.
+//
+// A codec that encrypts with a random nonce produces different bytes each time, so putting an
+// unchanged schedule again would look like a change to the servers. To prevent that, a payload that
+// the stored schedule already has keeps its stored encoding.
 func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
 	plain := make([][]byte, len(tasks)) // the original payloads, for the tasks that are encoded here
 	encodedAny := false
@@ -293,9 +305,13 @@ func (c *codecConn) reuseStoredPayloads(
 	}
 }
 
-// hiddenPlaceholder returns a placeholder of plain that the servers cannot expand in the encoded
-// task, or "". It tries the expansion, because a placeholder may stay visible in data that must not
-// change, such as signed data.
+// hiddenPlaceholder returns a placeholder of the plain payload that the servers cannot expand in
+// the task's encoded payload, or "" if there is none.
+//
+// The servers replace placeholders in the encoded bytes. It is not enough that a placeholder is
+// still visible there: if the codec signs the data, for example, the replacement breaks the
+// signature. So the function replaces each placeholder with an arbitrary value, and checks that the
+// result still decodes to the expected payload.
 func (c *codecConn) hiddenPlaceholder(
 	ctx context.Context,
 	encoded *rowlockv1.NewTask,
@@ -318,8 +334,8 @@ func (c *codecConn) hiddenPlaceholder(
 	return ""
 }
 
-// corrections encodes the new payloads of existing tasks. It looks up each task, because the codec
-// subject contains its kind.
+// corrections encodes the new payloads of existing tasks. The subject of a payload contains the
+// task's kind, which a correction does not include, so each task is fetched from the servers.
 func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Correction) error {
 	for _, correction := range corrections {
 		plain, err := plainBytes("payload", correction.GetPayload(), correction.GetPayloadJson())
@@ -349,8 +365,9 @@ func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Co
 	return nil
 }
 
-// imports encodes the data that is not encoded yet. A task may come from an export of the stored
-// data, or from a client that decoded it.
+// imports encodes the payloads, results and journal values of imported tasks. It checks each field
+// first, so that nothing is encoded twice: an export may contain the data as it was stored, or as a
+// client has decoded it.
 func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	type field struct {
 		subject string

@@ -41,8 +41,9 @@ type Config struct {
 	// Name is the producer name shown to operators. The default is the host name.
 	Name string
 
-	// OneShot suits programs that make a few requests and exit. Each request carries its own ID, so
-	// the servers do not have to keep a producer session.
+	// OneShot suits programs that make a few requests and exit. Normally the client opens a producer
+	// session, in which the servers recognize a retried enqueue by its sequence number. With OneShot,
+	// each request carries its own ID instead, so the servers do not have to keep a session.
 	OneShot bool
 
 	// RetryFor limits how long a call retries while servers are unavailable or overloaded, across all
@@ -78,8 +79,9 @@ type Config struct {
 	// Middleware wraps every enqueue. The first element is the outermost.
 	Middleware []Middleware
 
-	// Logger receives messages about lost connections, and warnings about schedules. If nil, only
-	// those warnings and a failure to make the first connection are logged, to slog.Default().
+	// Logger receives messages about lost connections, and warnings about schedules. If it is nil,
+	// the warnings and a failure to make the first connection go to slog.Default(), and the other
+	// messages are discarded.
 	Logger *slog.Logger
 }
 
@@ -126,7 +128,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 
 	if c.Codec == nil {
-		c.Codec = &keyring.Keyring{}
+		c.Codec = &keyring.Keyring{} // an empty keyring leaves the data unchanged
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -143,6 +145,7 @@ func completeAddr(addr string) (string, error) {
 		return addr, nil
 	}
 
+	// Behind a reverse proxy, the address can end in a path prefix. The port belongs before that prefix.
 	if target, prefix := splitPrefix(addr); target != addr {
 		full, err := completeAddr(target)
 		return full + prefix, err
@@ -175,7 +178,7 @@ func Token(token func() (string, error), allowPlaintext bool) *TokenCredentials 
 // TokenCredentials implements gRPC's credentials.PerRPCCredentials.
 type TokenCredentials struct {
 	token     func() (string, error)
-	plaintext bool
+	plaintext bool // the token may be sent without TLS
 }
 
 // GetRequestMetadata returns the authorization header.

@@ -10,8 +10,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// KeyLimits are the limits of one fair key. They replace the queue's KeyMaxRunning and KeyRate,
-// whether they are higher or lower. If a limit is zero, the queue's applies.
+// KeyLimits are the limits of one fair key, which is a value on tasks such as a tenant ID. They
+// replace the queue's KeyMaxRunning and KeyRate, whether they are higher or lower. If a limit is
+// zero, the queue's limit applies.
 type KeyLimits struct {
 	FairKey    string
 	MaxRunning int
@@ -24,7 +25,8 @@ type KeyLimits struct {
 func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimits) error {
 	req := &rowlockv1.SetKeyLimitsRequest{Name: queue, RequestId: requestID(ctx)}
 	for _, key := range keys {
-		if key.MaxRunning < 0 { // the conversion would make it the largest limit
+		// bounded would turn a negative number into the largest limit, so it is refused here.
+		if key.MaxRunning < 0 {
 			return refuse("MaxRunning of the fair key %q must not be negative", key.FairKey)
 		}
 		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{
@@ -46,8 +48,9 @@ func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimit
 // hold, their own limits or an open circuit breaker, and orders them by their pending tasks, most
 // first.
 type KeyQuery struct {
-	// Only is held, limited or breaker, to select the keys that have a hold, their own limits or an
-	// open breaker, ordered by name.
+	// Only narrows the selection: "held" selects the keys that have a hold, "limited" those that have
+	// their own limits, and "breaker" those that have an open circuit breaker. The keys are then
+	// ordered by name.
 	Only string
 
 	// FairKey selects exactly this key, even if it is not in use.
@@ -73,8 +76,9 @@ type KeyPage struct {
 	// NextCursor is empty on the last page.
 	NextCursor string `json:"next_cursor,omitempty"`
 
-	// Approximate reports that a key was skipped. That key has fewer than twice as many pending tasks
-	// as the last one listed.
+	// Approximate reports that too many keys had similar numbers of pending tasks for the server to
+	// compare them all, so the page may lack a key that belongs on it. Such a key has fewer than
+	// twice as many pending tasks as the last key listed.
 	Approximate bool `json:"approximate,omitempty"`
 
 	// Breakers has, on the first page, the open circuit breakers of up to 1,000 kinds.
@@ -87,7 +91,8 @@ type KeyInfo struct {
 	// Pending includes held tasks, but not scheduled or blocked ones.
 	Pending uint64 `json:"pending"`
 	Running uint64 `json:"running"`
-	// MaxRunning and Rate are the key's own limits; see KeyLimits.
+	// MaxRunning and Rate are the limits that SetKeyLimits has set for this key. They are zero if the
+	// queue's limits apply.
 	MaxRunning int       `json:"max_running,omitzero"`
 	Rate       RateLimit `json:"rate,omitzero"`
 	Hold       *Hold     `json:"hold,omitempty"`
@@ -100,7 +105,8 @@ func (q Queues) Keys(ctx context.Context, queue string, query KeyQuery) (*KeyPag
 	req.Name = queue
 	resp, err := q.service.ListKeys(ctx, req)
 	if err != nil && fromError(err).Code == codes.Unimplemented {
-		// An older server lacks the method. The error about the feature level says what to do.
+		// An older server lacks the method. Prefer the error about the feature level, which tells the
+		// user what to do.
 		levelErr := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a list of fair keys")
 		err = cmp.Or(levelErr, err)
 	}

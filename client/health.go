@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ScheduleHealth reports whether a schedule does its job. A run is the task, workflow or batch of
-// one tick or trigger.
+// ScheduleHealth reports whether a schedule does its job. A tick is one scheduled time, and a run
+// is the task, workflow or batch that a tick or a manual trigger has enqueued.
 type ScheduleHealth struct {
 	// Verdict is ok, new, unknown, paused or finished, or one of the unhealthy verdicts failing,
 	// overdue, blocked, no_worker and stopped. It is unknown if the server is too old to report it.
@@ -21,19 +21,25 @@ type ScheduleHealth struct {
 	Unhealthy bool   `json:"unhealthy"`
 	TaskID    string `json:"task_id,omitempty"` // the task that failed, waits or blocks
 
-	// LastRun may be unfinished. It and LastSuccess are nil if there is none.
-	LastRun     *ScheduleRun `json:"last_run,omitempty"`
+	// LastRun is the newest run, which may be unfinished. It is nil if the schedule has never run.
+	LastRun *ScheduleRun `json:"last_run,omitempty"`
+
+	// LastSuccess is the run that succeeded last. It is nil if no such run is known.
 	LastSuccess *ScheduleRun `json:"last_success,omitempty"`
 
-	// Usual is the median duration of the recent successful runs, or 0. Slow reports that an
-	// unfinished run or the last run takes far longer.
+	// Usual is the median duration of the recent successful runs, or 0 if there are fewer than three.
 	Usual time.Duration `json:"-"` // JSON has usual_seconds
-	Slow  bool          `json:"slow,omitempty"`
 
-	// RecentRuns has up to 20 runs and series of skipped or missed ticks, newest first. LostTicks
-	// counts such ticks since LastRun.
+	// Slow reports that an unfinished run or the last run takes far longer than Usual. It does not
+	// affect the verdict.
+	Slow bool `json:"slow,omitempty"`
+
+	// RecentRuns has up to 20 entries, newest first. An entry is a run, or a series of consecutive
+	// ticks that were skipped or missed.
 	RecentRuns []ScheduleRun `json:"recent_runs,omitempty"`
-	LostTicks  int           `json:"lost_ticks,omitempty"`
+
+	// LostTicks is the number of ticks since LastRun that were skipped or missed.
+	LostTicks int `json:"lost_ticks,omitempty"`
 
 	// Since is, for an unhealthy schedule, when the run failed, or else the time of the tick that
 	// Reason is about.
@@ -43,10 +49,11 @@ type ScheduleHealth struct {
 	// Schedules.Acknowledge.
 	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
 
-	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is
-	// paused, if its author or reason is known.
+	// Acknowledgement is set while an operator has acknowledged all problems of an unhealthy schedule.
 	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
-	Pause           *OperatorNote `json:"pause,omitempty"`
+
+	// Pause is set while the schedule is paused, if it is known who paused it or why.
+	Pause *OperatorNote `json:"pause,omitempty"`
 }
 
 // OperatorNote says who paused or acknowledged a schedule, why and when.
@@ -67,7 +74,7 @@ func (h ScheduleHealth) MarshalJSON() ([]byte, error) {
 
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
 type ScheduleRun struct {
-	NominalAt time.Time `json:"nominal_at,omitzero"`
+	NominalAt time.Time `json:"nominal_at,omitzero"` // the scheduled time of the tick, without jitter
 
 	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and
 	// skipped or missed for a series.
@@ -111,9 +118,12 @@ func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*Sche
 	})
 }
 
-// Acknowledge stops the alerts of an unhealthy schedule until its next problem. seen is the
-// LatestProblemAt of the health that you saw. If the schedule has had another problem since, the
-// call fails with the reason failed_again. The reason is optional, and has up to 256 bytes.
+// Acknowledge stops the alerts of an unhealthy schedule until its next problem. The argument reason
+// is an optional note of up to 256 bytes.
+//
+// The argument seen is the LatestProblemAt of the health that you read. If the schedule has had
+// another problem since then, the call fails with an error whose Reason is failed_again, so that
+// you do not acknowledge a problem that you have not seen.
 func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time, reason string) error {
 	req := &rowlockv1.AcknowledgeScheduleRequest{
 		Name:      name,
@@ -137,21 +147,23 @@ type QueueHealth struct {
 	TaskID    string `json:"task_id,omitempty"` // the task that Reason is about, if any
 	Code      string `json:"code,omitempty"`    // why that task is not running, as in Reason.Code
 
-	// FailingWarning is set if all attempts have failed for 15 minutes, and HungWarning if tasks are
-	// due and no running task has shown progress for 30 minutes. They do not affect the verdict.
+	// FailingWarning is set if all attempts have failed for 15 minutes. It does not affect the verdict.
 	FailingWarning string `json:"failing_warning,omitempty"`
-	HungWarning    string `json:"hung_warning,omitempty"`
+
+	// HungWarning is set if tasks are due and no running task has shown progress for 30 minutes. It
+	// does not affect the verdict.
+	HungWarning string `json:"hung_warning,omitempty"`
 
 	// BreakerWarning is set if the circuit breaker of a kind has been open for 15 minutes.
 	BreakerWarning string `json:"breaker_warning,omitempty"`
 }
 
-// WorkerFailures is one worker's share of a DeadLetterGroup.
+// WorkerFailures counts the dead letters of a DeadLetterGroup that failed on one worker.
 type WorkerFailures struct {
 	WorkerID string `json:"worker_id"`
 	Tasks    uint64 `json:"tasks"`
-	// Labels include the pool. They are known while the worker is connected, and usually for a while
-	// afterward.
+	// Labels are the worker's labels, including its pool. They are known while the worker is
+	// connected, and usually for a while afterward.
 	Labels    map[string]string `json:"labels,omitempty"`
 	SessionID uint64            `json:"session_id,omitempty"` // 0 if the worker is not connected
 }

@@ -62,10 +62,12 @@ type Hold struct {
 	// Until is zero if the hold lasts until it is lifted.
 	Until  time.Time `json:"until,omitzero"`
 	Reason string    `json:"reason,omitempty"`
-	// SetBy is the caller or worker that set the hold, and TaskID the task whose handler did, if any.
-	SetBy  string    `json:"set_by,omitempty"`
-	SetAt  time.Time `json:"set_at,omitzero"`
-	TaskID string    `json:"task_id,omitempty"`
+	// SetBy is the caller or worker that set the hold.
+	SetBy string    `json:"set_by,omitempty"`
+	SetAt time.Time `json:"set_at,omitzero"`
+
+	// TaskID is the task whose handler set the hold. It is empty if no handler did.
+	TaskID string `json:"task_id,omitempty"`
 }
 
 // Hold keeps the target's tasks from starting for a duration, which must be positive or
@@ -73,8 +75,9 @@ type Hold struct {
 // keeps running. Running tasks continue. The reason can have up to 256 bytes, and everyone who may
 // observe the queue can read it. Hold creates the queue if necessary, and requires feature level 9.
 //
-// It returns the hold that is now in force, which is an earlier one if that ends later. To shorten
-// a hold, lift it first. The result is zero if the hold has already ended.
+// If the target already has a hold that ends later, that hold stays in force. To shorten a hold,
+// lift it first. Hold returns the hold that is in force after the call, or a zero Hold if the hold
+// has already ended.
 func (q Queues) Hold(
 	ctx context.Context,
 	queue string,
@@ -106,9 +109,9 @@ func (q Queues) Hold(
 	return one[Hold](resp.GetHold(), err)
 }
 
-// Lift ends the hold on a target, regardless of who set it, closes its circuit breaker, and reports
-// whether it had either. Holds on other targets remain, even if they cover the same tasks. It
-// requires feature level 9.
+// Lift ends the hold on a target, regardless of who set it, and closes the target's circuit
+// breaker. It reports whether the target had a hold or an open breaker. Holds on other targets
+// remain, even if they cover the same tasks. It requires feature level 9.
 func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool, error) {
 	wireTarget, err := target.proto()
 	if err != nil {

@@ -32,7 +32,7 @@ type QueueInfo struct {
 	FailedAttemptsTotal uint64 `json:"failed_attempts_total"`
 	EnqueuedTotal       uint64 `json:"enqueued_total"`
 
-	// OldestPendingAt is the enqueue time of the oldest pending task that is not held.
+	// OldestPendingAt is the enqueue time of the oldest pending task that no hold keeps from starting.
 	OldestPendingAt time.Time `json:"oldest_pending_at,omitzero"`
 
 	Settings QueueSettings `json:"settings"`
@@ -48,19 +48,22 @@ type QueueInfo struct {
 	// limits it.
 	LiveBytes uint64 `json:"live_bytes"`
 
-	// JournalBytes is the size of their journals. Get sets it if the queue has MaxBytes.
+	// JournalBytes is the size of the journals of the tasks that LiveBytes counts. Queues.Get sets it
+	// if the queue has MaxBytes.
 	JournalBytes uint64 `json:"journal_bytes,omitempty"`
 
 	Health QueueHealth `json:"health,omitzero"`
 
-	// Held is the number of pending tasks that are held. It is nil if the queue has no holds.
+	// Held is the number of pending tasks that a hold keeps from starting. It is nil if the queue has
+	// no holds.
 	Held *uint64 `json:"held,omitempty"`
 
 	// OpenBreakers is nil if no circuit breaker is open.
 	OpenBreakers *OpenBreakers `json:"open_breakers,omitempty"`
 }
 
-// complete sets the health verdict to unknown if the server is too old to report it.
+// complete finishes the conversion from the API's message. It sets the health verdict to unknown if
+// the server is too old to report one.
 func (q *QueueInfo) complete(*rowlockv1.Queue) {
 	q.Health.Verdict = cmp.Or(q.Health.Verdict, "unknown")
 }
@@ -78,24 +81,29 @@ type QueueSettings struct {
 	RetentionBytes  uint64
 	RetentionTasks  uint64
 
-	// MaxRunning limits the running tasks of the queue, and KeyMaxRunning those of each fair key.
-	// Zero is unlimited.
-	MaxRunning    int
+	// MaxRunning limits the number of running tasks in the queue. Zero is unlimited.
+	MaxRunning int
+
+	// KeyMaxRunning limits the number of running tasks of each fair key. A fair key is a value on
+	// tasks, such as a tenant ID, by which the queue shares its workers. Zero is unlimited.
 	KeyMaxRunning int
 
-	// Rate limits the start rate of the queue, and KeyRate that of each fair key. Zero is unlimited.
-	Rate    RateLimit
+	// Rate limits how fast the queue's tasks start. Zero is unlimited.
+	Rate RateLimit
+
+	// KeyRate limits how fast the tasks of each fair key start. Zero is unlimited.
 	KeyRate RateLimit
 
-	// FairWeights is the number of tasks leased per turn for each fair key, 1 to 1,000. The default
-	// is 1. The key "" applies to tasks without a key.
+	// FairWeights maps a fair key to the number of tasks that are leased each time it has its turn, 1
+	// to 1,000. The default is 1. The key "" applies to tasks without a key.
 	FairWeights map[string]int
 
-	// PriorityAging is the waiting time that is equivalent to one priority level. Zero means strict
-	// priority.
+	// PriorityAging lets tasks of low priority catch up: waiting for this long is equivalent to one
+	// priority level. Zero means strict priority.
 	PriorityAging time.Duration
 
-	// StickyWait is how long a task waits for the worker of its sticky key. The default is 5 s.
+	// StickyWait is how long a task with a sticky key waits for the worker that last ran a task with
+	// that key. The default is 5 s.
 	StickyWait time.Duration
 
 	// MaxTasks limits the live tasks, excluding dead letters, and MaxBytes their total payload size.
@@ -115,8 +123,8 @@ type QueueSettings struct {
 	// 1 MiB for each task. Otherwise they keep only checkpoints and values of up to 256 bytes.
 	KeepStepValues bool
 
-	// Fairness says what the fair keys share. The default is FairnessTurns, which QueueInfo reports
-	// as empty.
+	// Fairness says whether the fair keys share the queue's starts or its workers' time. The default
+	// is FairnessTurns, which QueueInfo reports as empty.
 	Fairness Fairness
 
 	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks
@@ -136,8 +144,8 @@ type Fairness string
 const (
 	// FairnessTurns shares the starts: the keys take turns.
 	FairnessTurns Fairness = "turns"
-	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer. A queue with a
-	// Rate keeps turns. It requires feature level 11.
+	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer of them. In a
+	// queue with a Rate, the keys still take turns. It requires feature level 11.
 	FairnessTime Fairness = "time"
 )
 
@@ -149,7 +157,7 @@ func fairnessOf(setting *rowlockv1.QueueSettings_Fairness) Fairness {
 	return Fairness(setting.String())
 }
 
-// proto returns nil if f is empty or unknown.
+// proto converts f for the API. It returns nil if f is empty or unknown.
 func (f Fairness) proto() *rowlockv1.QueueSettings_Fairness {
 	number, ok := rowlockv1.QueueSettings_Fairness_value[string(f)]
 	if !ok {
@@ -297,7 +305,7 @@ func (q Queues) Pause(ctx context.Context, name string) error {
 	return err
 }
 
-// Resume undoes Pause and Drain. Holds remain; see Lift.
+// Resume undoes Pause and Drain. It does not end the queue's holds; use Lift for those.
 func (q Queues) Resume(ctx context.Context, name string) error {
 	req := &rowlockv1.ResumeQueueRequest{Name: name, RequestId: requestID(ctx)}
 	_, err := q.service.ResumeQueue(ctx, req)

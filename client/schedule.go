@@ -18,6 +18,11 @@ import (
 // This file has the calls that manage one schedule, and their results. The options of a put are in
 // schedule_options.go, the synchronization of declared schedules in schedule_sync.go, and the
 // health of a schedule in health.go.
+//
+// A tick is one scheduled time of a schedule. Its nominal time is the time that the expression
+// specifies, and it is due at that time plus its jitter. A tick fires when it enqueues its task,
+// workflow or batch, which is called a run. A put creates or replaces a schedule. "Lists omit it"
+// means that a field is empty in the results of List and Page.
 
 // ScheduleInfo is a snapshot of a schedule. Times that do not apply are zero.
 type ScheduleInfo struct {
@@ -43,38 +48,57 @@ type ScheduleInfo struct {
 	// Payload is the payload template. Lists omit it.
 	Payload []byte `json:"payload,omitempty" api:"task.payload"`
 
-	Misfire Misfire       `json:"misfire" api:"misfire.policy"`
-	CatchUp int           `json:"catch_up_ticks,omitempty" api:"misfire.catch_up_ticks"`
-	Grace   time.Duration `json:"-" api:"misfire.grace"` // JSON has grace_seconds
-	Overlap Overlap       `json:"overlap"`
+	// Misfire is the policy for ticks that are more than Grace late.
+	Misfire Misfire `json:"misfire" api:"misfire.policy"`
+
+	// CatchUp is the maximum number of missed ticks that fire under MisfireCatchUp.
+	CatchUp int `json:"catch_up_ticks,omitempty" api:"misfire.catch_up_ticks"`
+
+	// Grace is how late a tick may be before it counts as missed.
+	Grace time.Duration `json:"-" api:"misfire.grace"` // JSON has grace_seconds
+
+	// Overlap is the policy for a tick while an earlier run is unfinished.
+	Overlap Overlap `json:"overlap"`
+
 	// HistoryTicks is the minimum number of ticks kept in the history.
 	HistoryTicks int `json:"history_ticks"`
 
-	// MaxRuns stops the schedule after that many ticks have enqueued a task, and MaxFailures after
-	// that many consecutive dead letters. Zero is unlimited. Runs and Failures are the current
-	// counts, if the limits are set. Ended is max_runs or max_failures once a limit is reached.
-	MaxRuns     int    `json:"max_runs,omitempty"`
-	MaxFailures int    `json:"max_failures,omitempty"`
-	Runs        int    `json:"runs,omitempty"`
-	Failures    int    `json:"failures,omitempty"`
-	Ended       string `json:"ended,omitempty"`
+	// MaxRuns stops the schedule after that many ticks have enqueued a task. Zero is unlimited.
+	MaxRuns int `json:"max_runs,omitempty"`
+
+	// MaxFailures stops the schedule after that many consecutive dead letters. Zero is unlimited.
+	MaxFailures int `json:"max_failures,omitempty"`
+
+	// Runs is the current count toward MaxRuns, if that limit is set.
+	Runs int `json:"runs,omitempty"`
+
+	// Failures is the current count toward MaxFailures, if that limit is set.
+	Failures int `json:"failures,omitempty"`
+
+	// Ended is "max_runs" or "max_failures" once that limit has stopped the schedule.
+	Ended string `json:"ended,omitempty"`
 
 	Paused   bool   `json:"paused"`
 	Revision uint64 `json:"revision"` // the number of puts
 
-	// NextAt is the nominal time of the next tick, and NextDueAt includes its jitter. NextTimes has
-	// up to five upcoming ticks; lists omit it.
-	NextAt    time.Time   `json:"next_at,omitzero"`
-	NextDueAt time.Time   `json:"next_due_at,omitzero"`
+	// NextAt is the nominal time of the next tick.
+	NextAt time.Time `json:"next_at,omitzero"`
+
+	// NextDueAt is NextAt plus the tick's jitter.
+	NextDueAt time.Time `json:"next_due_at,omitzero"`
+
+	// NextTimes has up to five upcoming ticks. Lists omit it.
 	NextTimes []time.Time `json:"next_times,omitempty"`
 
-	// QueuedAt is the nominal time of the tick that is waiting for earlier tasks.
+	// QueuedAt is the nominal time of a tick that the overlap policy makes wait for earlier tasks.
 	QueuedAt time.Time `json:"queued_at,omitzero"`
 
-	// LiveTasks is the number of unfinished tasks, excluding backfills. LiveTaskIDs lists them,
-	// oldest first; lists omit it.
-	LiveTasks   int      `json:"live_tasks"`
+	// LiveTasks is the number of the schedule's unfinished tasks, excluding backfills.
+	LiveTasks int `json:"live_tasks"`
+
+	// LiveTaskIDs has the IDs of those tasks, oldest first. Lists omit it.
 	LiveTaskIDs []string `json:"live_task_ids,omitempty"`
+
 	// LiveWorkflowIDs and LiveBatchIDs are the workflows and batches counted in LiveTasks.
 	LiveWorkflowIDs []string `json:"live_workflow_ids,omitempty"`
 	LiveBatchIDs    []string `json:"live_batch_ids,omitempty"`
@@ -86,7 +110,7 @@ type ScheduleInfo struct {
 	CreatedAt time.Time `json:"created_at,omitzero"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"` // the time of the last put
 
-	// Deadline is the value of SucceedWithin, or 0.
+	// Deadline is how soon after its tick a run must succeed, as set by SucceedWithin, or 0.
 	Deadline time.Duration `json:"-"` // JSON has deadline_seconds
 	// EffectiveDeadline is the deadline of the next run: Deadline, or else the default. Lists omit it.
 	EffectiveDeadline time.Duration `json:"-"` // JSON has effective_deadline_seconds
@@ -102,8 +126,8 @@ type ScheduleInfo struct {
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-// complete sets the fields that the API's message lacks. A server that is too old to report health
-// gets the verdict unknown.
+// complete finishes the conversion from the API's message. It derives GroupTasks, and sets the
+// health verdict to unknown if the server is too old to report one.
 func (s *ScheduleInfo) complete(schedule *rowlockv1.Schedule) {
 	s.GroupTasks = len(s.Workflow.GetTasks()) + len(s.Batch.GetTasks())
 	if schedule.GetHealth() == nil {
@@ -163,9 +187,12 @@ const (
 type ScheduleTick struct {
 	NominalAt time.Time `json:"nominal_at,omitzero"`
 
-	// Outcome is fired, skipped, missed or queued; Origin is tick, trigger or backfill.
+	// Outcome is fired, skipped, missed or queued.
 	Outcome string `json:"outcome"`
-	Origin  string `json:"origin"`
+
+	// Origin is tick for a scheduled time, trigger for Schedules.Trigger, or backfill for
+	// Schedules.Backfill.
+	Origin string `json:"origin"`
 
 	// TaskID is the task that was enqueued, or that blocked the tick.
 	TaskID string `json:"task_id,omitempty"`
@@ -264,8 +291,9 @@ func (s Schedules) PutBatch(
 	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Batch: scheduled}, options)
 }
 
-// put completes and sends a request that already has its task, workflow or batch. It returns
-// errEnded if the servers skip the schedule.
+// put completes and sends a request that already has its task, workflow or batch. A request can ask
+// the servers to skip a new schedule whose ticks are all in the past. If they do, put returns
+// errEnded.
 func (s Schedules) put(
 	ctx context.Context,
 	name, expression string,
@@ -282,7 +310,9 @@ func (s Schedules) put(
 		}
 	}
 
-	// The dialect is applied after all options, because they can add lines to the expression.
+	// The option InDialect only marks the expression with the name of another scheduler's syntax.
+	// That name must prefix the expression's lines, and later options can add lines, so this step
+	// comes last.
 	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
 
 	resp, err := s.service.PutSchedule(ctx, req)
@@ -365,7 +395,7 @@ func (s Schedules) Paused(ctx context.Context, prefix string) iter.Seq2[*Schedul
 		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true}
 		page, next, err := s.page(ctx, req)
 
-		// Older servers ignore the filter.
+		// Older servers ignore the request's Paused field and return all schedules.
 		page = slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused })
 		return page, next, err
 	})

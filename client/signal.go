@@ -8,14 +8,18 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file has the two ways to send data to a task. A signal has a name, for which the task can
+// wait. A message goes to a mailbox, a named list from which the task receives messages in order.
+// The API has one request for both, SignalTaskRequest, which is a message if it has a message ID.
+
 // SignalReceipt is the result of sending a signal or a message.
 type SignalReceipt struct {
 	TaskID string `json:"task_id"`
 	// Duplicate reports that the task already had a message with this ID or, for Signal, a signal of
 	// this name.
 	Duplicate bool `json:"duplicate"`
-	// Queued reports that a duplicate signal has another payload, and is kept for the next wait with
-	// its name.
+	// Queued reports that the task already had a signal of this name, but with a different payload.
+	// The new signal is kept for the task's next wait for that name.
 	Queued bool `json:"queued,omitempty"`
 	// Started reports that SendOrStart enqueued the task.
 	Started bool `json:"started,omitempty"`
@@ -58,9 +62,9 @@ func (c *Client) signal(
 // SendOption configures Send, SendByKey and SendOrStart.
 type SendOption func(*rowlockv1.SignalTaskRequest)
 
-// MessageID identifies a message, in up to 256 bytes. A task ignores a message with the ID of one
-// of its last 1,000. The default is the call's request ID, which is random unless the context is
-// from WithRequestID.
+// MessageID identifies a message, in up to 256 bytes. A task ignores a message that has the same ID
+// as one of its last 1,000 messages. The default is the call's request ID, which is random unless
+// the context is from WithRequestID.
 func MessageID(id string) SendOption {
 	return func(req *rowlockv1.SignalTaskRequest) { req.MessageId = id }
 }
@@ -89,8 +93,8 @@ func (c *Client) SendByKey(
 }
 
 // SendOrStart is like Send, for the task that holds the unique key of start, which must have the
-// option Unique. If there is none, it enqueues start with the message, atomically.
-// Config.Middleware applies to start in either case.
+// option Unique. If no task holds the key, it enqueues start and delivers the message to it,
+// atomically. Config.Middleware applies to start in either case.
 func (c *Client) SendOrStart(
 	ctx context.Context,
 	start NewTask,
@@ -106,6 +110,8 @@ func (c *Client) SendOrStart(
 			return nil, fmt.Errorf("client: the middleware forwarded %d tasks instead of one",
 				len(tasks))
 		}
+
+		// The task is no child, but Child is the method that converts a NewTask to the API's form.
 		task, err := tasks[0].Child(DefaultQueue)
 		if err != nil {
 			return nil, err

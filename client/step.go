@@ -11,12 +11,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Step is an entry of a task's journal. Its kind and name identify it. See package worker/steps.
+// Step is an entry of a task's journal. Its kind and name identify it.
+//
+// The journal records what a task's handler has done with package worker/steps. When the handler
+// runs again from the top, which is called a replay, it gets the recorded results instead of
+// repeating the work.
 type Step struct {
 	// Number increases in the order in which entries were written.
 	Number int `json:"number"`
 	// Position increases in the order in which the handler reached the entries. It is 0 for a signal
-	// that it has not waited for.
+	// that the handler has not waited for yet.
 	Position int `json:"position,omitempty"`
 
 	// Kind is step, checkpoint, sleep, signal, child, race, or message for a message that has not
@@ -50,25 +54,29 @@ type Step struct {
 	// Attempt is the number of the attempt that failed, for a step that waits for its retry.
 	Attempt int `json:"attempt,omitempty"`
 
-	// Backoff reports whether a sleep named "NAME (retry)" is the backoff of the step NAME. It is nil
-	// for other entries.
+	// Backoff is set for a sleep named "NAME (retry)", and nil for other entries. It is true if the
+	// sleep is the delay before the step NAME is retried, and false if it is an ordinary sleep that
+	// happens to have such a name.
 	Backoff *bool `json:"backoff,omitempty"`
 
 	// Supplied reports that the step's result came from CompleteStep.
 	Supplied bool `json:"supplied,omitempty"`
 
-	// SaveNumber is the number of the checkpoint's stored save within the run that made it, or 0 if
-	// the worker did not report it.
+	// SaveNumber says which save wrote the checkpoint's value, counted among the saves that the
+	// handler had made since it last started from the top. It is 0 if the worker did not report it.
 	SaveNumber uint64 `json:"save_number,omitempty"`
 
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
 
-	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a
-	// retry may undo it. Reopened reports that a retry has asked for that, and the next attempt
-	// decides.
+	// Provisional reports that the entry has failed or timed out, and that no work is known to depend
+	// on that outcome, so a retry of the task may undo it.
 	Provisional bool `json:"provisional,omitempty"`
-	Reopened    bool `json:"reopened,omitempty"`
+
+	// Reopened reports that a retry wants this failed step to run again, although later entries
+	// exist. The next attempt runs the step if the handler reaches all of those entries without
+	// seeing the failure. Otherwise the failure stands.
+	Reopened bool `json:"reopened,omitempty"`
 
 	// Interrupted reports that the handler received a graceful cancellation at this entry.
 	Interrupted bool `json:"interrupted,omitempty"`
@@ -77,13 +85,26 @@ type Step struct {
 	// Candidates has the numbers of the entries in a race.
 	Candidates []int `json:"candidates,omitempty"`
 
-	// The following fields let an import restore the entry exactly. See JournalEntry in the API.
-	Confirmed     bool   `json:"confirmed,omitempty"`
-	ByOperator    bool   `json:"by_operator,omitempty"`
-	Keep          bool   `json:"keep,omitempty"`
+	// The following fields exist so that an import can restore the entry exactly.
+
+	// Confirmed reports that the failure stands, and is not provisional.
+	Confirmed bool `json:"confirmed,omitempty"`
+
+	// ByOperator reports that only an operator's retry undoes this provisional failure.
+	ByOperator bool `json:"by_operator,omitempty"`
+
+	// Keep reports that the race does not cancel its losers.
+	Keep bool `json:"keep,omitempty"`
+
+	// MessageDigest is the digest of the message's ID.
 	MessageDigest uint64 `json:"message_digest,omitempty,string"`
-	Starts        bool   `json:"starts,omitempty"`
-	Run           bool   `json:"run,omitempty"`
+
+	// Starts reports that the message was sent with a task to start, as by SendOrStart.
+	Starts bool `json:"starts,omitempty"`
+
+	// Run reports that the handler sees only the step's final failure, so the failure does not delay
+	// a graceful cancellation. JournalWrite.run in the API has the details.
+	Run bool `json:"run,omitempty"`
 
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-" api:"-"`
@@ -117,6 +138,7 @@ func (t *TaskInfo) journal() *rowlockv1.Journal {
 		return nil
 	}
 
+	// t.Steps may be only the first part of the journal, whose full length is t.StepCount.
 	journal := &rowlockv1.Journal{
 		Total:          bounded(max(t.StepCount, len(t.Steps))),
 		More:           len(t.Steps) < t.StepCount,
@@ -129,10 +151,13 @@ func (t *TaskInfo) journal() *rowlockv1.Journal {
 	return journal
 }
 
-// EntrySubject returns the codec subject for the value and the error detail of a journal entry.
-// Apart from a child's result, it has no task ID: the sender of a signal may not know the ID, and
-// retries and imports can copy a journal to a new one. A message has the subject of its mailbox,
-// whichever entry receives it.
+// EntrySubject returns the subject that a Codec receives with the value and the error detail of a
+// journal entry. Data must be decoded with the subject with which it was encoded.
+//
+// A child entry holds the child's result, and has that result's subject. No other subject contains
+// a task ID, because the sender of a signal may not know the ID, and retries and imports can copy a
+// journal to a task with a new ID. A message has the subject of its mailbox, whichever entry
+// receives it.
 func EntrySubject(entry *rowlockv1.JournalEntry) string {
 	switch entry.GetKind() {
 	case rowlockv1.JournalEntry_child:
@@ -161,7 +186,8 @@ func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []St
 // Steps returns the whole journal of a live or finished task, or ErrNotFound. OmitPayload omits the
 // values.
 func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([]Step, error) {
-	// A ReadOption sets the fields of a GetTaskRequest, so they are copied from one.
+	// A ReadOption can only set the fields of a GetTaskRequest, so the options are applied to one,
+	// and its fields are copied to the real request.
 	var read rowlockv1.GetTaskRequest
 	for _, option := range options {
 		option(&read)
@@ -219,9 +245,10 @@ func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, er
 // running that step. A []byte result is sent unchanged, nil is an empty result, and any other value
 // is sent as JSON. It requires feature level 9.
 //
-// The step must be waiting for its retry, or have a final failure after which the handler has not
-// continued. Otherwise the error is ErrState, as it is for a running or finished task. A dead
-// letter is retried, unless another of its steps has such a failure.
+// The step must be waiting for its retry, or have failed for the last time without the handler
+// having continued past it. Otherwise the error is ErrState, as it is for a running or finished
+// task. If the task is a dead letter, it is retried, unless another of its steps has such a
+// failure.
 func (c *Client) CompleteStep(ctx context.Context, id, name string, result any) error {
 	data, err := bytesOrJSON(result)
 	if err != nil {

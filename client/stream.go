@@ -14,6 +14,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A stream is text that a step of a task sends while it runs, as a preview of its result. The
+// client reads it with repeated ReadStream requests, each of which the server holds open until
+// there are events. Servers before 0.8.0 lack that method, so the client polls the task's journal
+// instead, and yields only the result.
+
 // StreamEventType is the type of a StreamEvent.
 type StreamEventType string
 
@@ -80,8 +85,9 @@ func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*
 	}
 }
 
-// readStream makes one request for events. It returns nil if the server cannot wait, and the
-// request must be repeated after a pause.
+// readStream makes one request for events. It returns a nil response and a nil error if the caller
+// must pause and repeat the request. That happens if the server already has too many waiting
+// requests, or if it lacks ReadStream and the step has no result yet.
 func (c *Client) readStream(
 	ctx context.Context,
 	req *rowlockv1.ReadStreamRequest,
@@ -121,13 +127,14 @@ func (c *Client) streamEvent(
 	return event, nil
 }
 
-// pollResult replaces ReadStream for a server before 0.8.0. It returns nil if the step may still
-// get a result.
+// pollResult stands in for ReadStream on a server before 0.8.0. It reads the task and its journal
+// once. It returns a nil response and a nil error if the step may still get a result.
 func (c *Client) pollResult(
 	ctx context.Context,
 	req *rowlockv1.ReadStreamRequest,
 ) (*rowlockv1.ReadStreamResponse, error) {
-	// The task is read before its steps, so that the steps are final if the task has ended.
+	// The task is read before its steps. In the other order, the step could finish and the task end
+	// between the two reads, and the task would seem to have ended without the step's result.
 	task, err := c.Get(ctx, req.GetTaskId(), OmitPayload())
 	if err != nil {
 		return nil, err
@@ -158,7 +165,10 @@ func resultResponse(
 		step = entries[i]
 	}
 
-	// A failure is not final while the step has a backoff, or a retry of the task may undo it.
+	// A failed step may still run again and get a result. That is the case while the journal has a
+	// backoff for it, which is a sleep named after the step, or if a retry of the task has reopened
+	// the step or may undo its failure (Provisional). A failure that only an operator's retry would
+	// undo counts as final.
 	hasBackoff := slices.ContainsFunc(entries, func(entry Step) bool {
 		namesBackoff := entry.Kind == "sleep" && entry.Name == step.Name+protocol.RetrySuffix
 		return namesBackoff && (entry.Backoff == nil || *entry.Backoff)

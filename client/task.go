@@ -38,7 +38,7 @@ func stateOf(s rowlockv1.Task_State) State {
 	return State(s.String())
 }
 
-// proto returns Task_unspecified if s is not a state.
+// proto converts s for the API. It returns Task_unspecified if s is not a state.
 func (s State) proto() rowlockv1.Task_State {
 	return rowlockv1.Task_State(rowlockv1.Task_State_value[string(s)])
 }
@@ -66,39 +66,44 @@ type TaskInfo struct {
 
 	TraceContext string `json:"trace_context,omitempty"`
 
-	// Attempt is the number of leases that have counted as attempts. RetryCount is the number of
-	// failed attempts.
+	// Attempt is the number of leases that have counted as attempts.
 	Attempt         int    `json:"attempt"`
 	MaxAttempts     int    `json:"max_attempts"`
-	RetryCount      int    `json:"retry_count"`
-	WorkerDeaths    int    `json:"worker_deaths"`
+	RetryCount      int    `json:"retry_count"`   // the number of failed attempts
+	WorkerDeaths    int    `json:"worker_deaths"` // the workers that died while running the task
 	MaxWorkerDeaths int    `json:"max_worker_deaths"`
 	WorkerID        string `json:"worker_id,omitempty"` // the worker that holds or last held the lease
 
-	// EnqueuedAt is when the task was accepted, and RunAt when it becomes pending. ExpiresAt is when
-	// it is dead-lettered if it has not started. HeartbeatAt is the time of the worker's last
-	// progress report.
-	EnqueuedAt  time.Time `json:"enqueued_at,omitzero"`
-	RunAt       time.Time `json:"run_at,omitzero"`
-	StartedAt   time.Time `json:"started_at,omitzero"`
-	FinishedAt  time.Time `json:"finished_at,omitzero"`
-	ExpiresAt   time.Time `json:"expires_at,omitzero"`
+	// EnqueuedAt is when the task was accepted.
+	EnqueuedAt time.Time `json:"enqueued_at,omitzero"`
+
+	// RunAt is when a scheduled task becomes pending.
+	RunAt      time.Time `json:"run_at,omitzero"`
+	StartedAt  time.Time `json:"started_at,omitzero"`
+	FinishedAt time.Time `json:"finished_at,omitzero"`
+
+	// ExpiresAt is when the task is dead-lettered if it has not started.
+	ExpiresAt time.Time `json:"expires_at,omitzero"`
+
+	// HeartbeatAt is the time of the worker's last progress report.
 	HeartbeatAt time.Time `json:"heartbeat_at,omitzero"`
 
 	Timeout time.Duration `json:"-"` // per attempt; JSON has timeout_seconds
 	Result  []byte        `json:"result,omitempty"`
 	Errors  []TaskError   `json:"errors,omitempty"` // oldest first
 
-	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter.
-	// For a cancelled task, it is cancelled, replaced, superseded (by the next tick of its schedule),
-	// expired (an imported job), dependency_failed or not_needed (by the outcome of a parent),
-	// parent_cancelled or grace_expired. For a suspended task, it is sleeping, waiting_for_signal or
-	// waiting_for_children.
+	// Reason says why the task is in its state:
+	//
+	//   - For a dead letter, it is failed, attempts_exhausted, expired, poison or dependency_failed.
+	//   - For a cancelled task, it is cancelled, replaced, superseded (by the next tick of its
+	//     schedule), expired (an imported job), dependency_failed, not_needed (because of a
+	//     parent's outcome), parent_cancelled or grace_expired.
+	//   - For a suspended task, it is sleeping, waiting_for_signal or waiting_for_children.
 	Reason string `json:"reason,omitempty"`
 
 	Progress  *Progress     `json:"progress,omitempty"`
-	RetryOf   string        `json:"retry_of,omitempty"`
-	Token     uint64        `json:"token,omitempty"`
+	RetryOf   string        `json:"retry_of,omitempty"` // the finished task that this one retries
+	Token     uint64        `json:"token,omitempty"`    // the fencing token of the lease
 	Backoff   BackoffPolicy `json:"backoff,omitzero"`
 	DependsOn []string      `json:"depends_on,omitempty"`
 
@@ -106,16 +111,19 @@ type TaskInfo struct {
 	Schedule  string    `json:"schedule,omitempty"`
 	NominalAt time.Time `json:"nominal_at,omitzero"`
 
-	// Fingerprint is equal for errors that differ only in numbers, names and locations.
+	// Fingerprint is a digest of the task's last error. It is equal for errors that differ only in
+	// numbers, names and locations.
 	Fingerprint string `json:"fingerprint,omitempty"`
 
 	// OriginQueue is the queue in which a dead letter failed, if it was moved to a dead-letter queue.
 	// A retry moves it back.
 	OriginQueue string `json:"origin_queue,omitempty"`
 
-	// Dependencies lists all parents of the task. OnParentFailure is dead_letter or cancel.
-	Dependencies    []Dependency `json:"dependencies,omitempty"`
-	OnParentFailure string       `json:"on_parent_failure,omitempty"`
+	// Dependencies lists all parents of the task, which are the tasks that it depends on.
+	Dependencies []Dependency `json:"dependencies,omitempty"`
+
+	// OnParentFailure is what happens to the task if a required parent fails: dead_letter or cancel.
+	OnParentFailure string `json:"on_parent_failure,omitempty"`
 
 	// WorkflowID is the task's workflow, and Ref is its name in that workflow.
 	WorkflowID string `json:"workflow_id,omitempty"`
@@ -127,38 +135,46 @@ type TaskInfo struct {
 	CallbackOf string `json:"callback_of,omitempty"`
 	Callback   string `json:"callback,omitempty"`
 
-	// OnFailure is the task's failure handler, or nil. Failure is nil unless the task is a failure task.
+	// OnFailure is the task's failure handler, or nil. If a task with a failure handler becomes a
+	// dead letter, the servers create a failure task to handle it.
 	OnFailure *FailureHandler `json:"on_failure,omitempty"`
-	Failure   *FailedTask     `json:"failure,omitempty"`
 
-	// GiveUpAt is when the GiveUpAfter period ends. It is zero once a graceful cancellation has been
-	// requested.
+	// Failure describes the dead letter that a failure task handles. It is nil for other tasks.
+	Failure *FailedTask `json:"failure,omitempty"`
+
+	// GiveUpAfter is the period after the task's run time in which its attempts may start, or 0.
 	GiveUpAfter time.Duration `json:"-"` // JSON has give_up_after_seconds
-	GiveUpAt    time.Time     `json:"give_up_at,omitzero"`
 
-	// Cost is how many starts the task counts as under a rate. 0 means the default, 1.
+	// GiveUpAt is when that period ends. It is zero once a graceful cancellation has been requested.
+	GiveUpAt time.Time `json:"give_up_at,omitzero"`
+
+	// Cost is how many starts the task counts as under a rate limit. 0 means the default, 1.
 	Cost int `json:"cost,omitempty"`
 
 	// SpawnedBy is the task that spawned this one as a child.
 	SpawnedBy string `json:"spawned_by,omitempty"`
 
-	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them,
-	// unless the payload is omitted. Client.Steps returns all.
-	StepCount int    `json:"step_count,omitempty" api:"journal.total"`
-	Steps     []Step `json:"steps,omitempty" api:"-"`
+	// StepCount is the number of entries in the task's journal.
+	StepCount int `json:"step_count,omitempty" api:"journal.total"`
+
+	// Steps has the first 256 KiB of the journal, unless the payload is omitted. Client.Steps returns
+	// the whole journal.
+	Steps []Step `json:"steps,omitempty" api:"-"`
 
 	// WaitingFor lists the signals and mailboxes that a suspended task waits for, at most 100.
-	// Unreceived is the number of accepted signals and messages that the handler has not received.
 	WaitingFor []string `json:"waiting_for,omitempty"`
-	Unreceived int      `json:"unreceived,omitempty"`
+
+	// Unreceived is the number of accepted signals and messages that the handler has not received.
+	Unreceived int `json:"unreceived,omitempty"`
+
+	// StepErrors has the most recent errors after which a step was retried, oldest first.
+	StepErrors []TaskError `json:"step_errors,omitempty"`
 
 	// FailingStep is the last failed attempt of a step that is still being retried, or nil.
-	// StepErrors has the most recent errors after which a step was retried, oldest first.
-	StepErrors  []TaskError `json:"step_errors,omitempty"`
-	FailingStep *TaskError  `json:"failing_step,omitempty"`
+	FailingStep *TaskError `json:"failing_step,omitempty"`
 
 	// RunningStep is the oldest step whose function is running, as the worker last reported it, or
-	// nil. Lists omit it.
+	// nil. It is not set in lists of tasks.
 	RunningStep *RunningStep `json:"running_step,omitempty"`
 
 	// StepRetryAt is when the earliest backoff of a step ends, if the task is suspended and waits for
@@ -173,12 +189,18 @@ type TaskInfo struct {
 	CancelAt        time.Time `json:"cancel_at,omitzero"`
 	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it
 
-	// KeyPrefix starts the idempotency keys of the task's steps, if its ID does not. Iterations has
-	// the current iteration of each name prefix that a checkpoint has forgotten. MessageDigests
-	// identify recent messages, so that an import keeps rejecting their duplicates.
-	KeyPrefix      string            `json:"key_prefix,omitempty"`
-	Iterations     map[string]uint32 `json:"iterations,omitempty" api:"journal.iterations"`
-	MessageDigests []uint64          `json:"message_digests,omitempty" api:"journal.message_digests"`
+	// KeyPrefix is the start of the idempotency keys of the task's steps. If it is empty, the keys
+	// start with the task's ID.
+	KeyPrefix string `json:"key_prefix,omitempty"`
+
+	// Iterations supports handlers that loop. A checkpoint can forget the steps whose names have a
+	// given prefix, so that the names can be used again. Iterations maps each such prefix to its
+	// current iteration, which is part of those steps' idempotency keys.
+	Iterations map[string]uint32 `json:"iterations,omitempty" api:"journal.iterations"`
+
+	// MessageDigests has digests of the IDs of the task's recent messages, so that an imported task
+	// still rejects their duplicates.
+	MessageDigests []uint64 `json:"message_digests,omitempty" api:"journal.message_digests"`
 
 	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error
 	// messages are then withheld.
@@ -187,8 +209,8 @@ type TaskInfo struct {
 	// Interruptions has the five most recent interruptions, oldest first.
 	Interruptions []Interruption `json:"interruptions,omitempty"`
 
-	// PayloadErr and ResultErr are set if Payload or Result could not be decoded, for example to a
-	// keyring.MissingKeyError. The data is then returned as stored.
+	// PayloadErr and ResultErr are set if Payload or Result could not be decoded. The error can be a
+	// keyring.MissingKeyError, for example. The data is then returned as stored.
 	PayloadErr error `json:"-" api:"-"`
 	ResultErr  error `json:"-" api:"-"`
 }
@@ -204,10 +226,11 @@ type TaskError struct {
 	// Summary is the line of Message that names the cause. It is empty if the message is one short line.
 	Summary string `json:"summary,omitempty"`
 
-	// Step is set if it was an attempt of that step that failed, and not the task's attempt.
+	// Step is the name of the step whose attempt failed. It is empty if the task's own attempt failed.
+	Step string `json:"step,omitempty"`
+
 	// StepAttempt counts the step's attempts from 1.
-	Step        string `json:"step,omitempty"`
-	StepAttempt int    `json:"step_attempt,omitempty"`
+	StepAttempt int `json:"step_attempt,omitempty"`
 }
 
 // Interruption is a lease that returned the task to its queue without counting as an attempt, for
@@ -310,7 +333,8 @@ func (t *TaskInfo) DecodeResult(result any) error {
 	return err
 }
 
-// complete clears OnParentFailure for a task without parents, to which it does not apply.
+// complete finishes the conversion from the API's message. It clears OnParentFailure for a task
+// without parents, to which the policy does not apply.
 func (t *TaskInfo) complete(*rowlockv1.Task) {
 	if len(t.Dependencies) == 0 {
 		t.OnParentFailure = ""

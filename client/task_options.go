@@ -28,7 +28,9 @@ func Queue(name string) Option {
 // Priority sets the priority, from 0 to 9. 9 is leased first, and the default is 5.
 func Priority(priority int) Option {
 	return func(t *rowlockv1.NewTask) {
-		// The clamp keeps an invalid value invalid after the conversion, so the servers refuse it.
+		// A plain conversion to uint32 could wrap an out-of-range priority around to a valid one. After
+		// the clamp, an invalid priority stays invalid (-1 becomes the largest uint32), so the servers
+		// refuse it.
 		t.Priority = new(uint32(min(max(priority, -1), 1<<16)))
 	}
 }
@@ -84,17 +86,18 @@ func TTL(d time.Duration) Option {
 	return func(t *rowlockv1.NewTask) { t.TtlSeconds = d.Seconds() }
 }
 
-// GiveUpAfter is a TTL that does not end when the task starts. Once d has passed since the task's
-// run time, no attempt starts or resumes, and a waiting task is dead-lettered as expired. A running
-// attempt may finish.
+// GiveUpAfter limits how long the task keeps trying. Unlike TTL, it still applies after the task
+// has started. Once d has passed since the task's run time, no attempt starts or resumes, and a
+// waiting task is dead-lettered as expired. A running attempt may finish.
 //
 // d must be more than 0 and at most 100 years. It requires feature level 12.
 func GiveUpAfter(d time.Duration) Option {
 	return func(t *rowlockv1.NewTask) { t.GiveUpAfterSeconds = new(d.Seconds()) }
 }
 
-// Cost makes each start of the task count as n starts under the rates of its queue and fair key.
-// The task starts whenever a task of cost 1 could, and later tasks wait for the excess.
+// Cost makes each start of the task count as n starts under the rate limits of its queue and fair
+// key. The task itself starts as soon as a task of cost 1 could, and the tasks after it wait longer
+// to make up for the rest of its cost.
 //
 // n must be 1 to 1,000,000. The default is 1. It requires feature level 12.
 func Cost(n int) Option {
@@ -102,7 +105,7 @@ func Cost(n int) Option {
 }
 
 // Unique refuses the task with ErrConflict while an unfinished task in the queue has the same key.
-// See UniqueMode and UniqueFor.
+// UniqueMode selects an action other than refusing, and UniqueFor holds the key for a fixed time.
 func Unique(key string) Option {
 	return func(t *rowlockv1.NewTask) { t.UniqueKey = key }
 }
@@ -119,11 +122,11 @@ const (
 	// Replace cancels the existing task and accepts the new one, unless the existing task is running,
 	// is suspended or has recorded steps.
 	Replace = rowlockv1.UniqueMode_replace
-	// Debounced is set by Debounce.
+	// Debounced merges the new task into the existing one. The option Debounce sets this mode.
 	Debounced = rowlockv1.UniqueMode_debounce
 )
 
-// UniqueMode sets the mode. The default is Reject.
+// UniqueMode sets what happens if the task's unique key is in use. The default is Reject.
 func UniqueMode(mode Mode) Option {
 	return func(t *rowlockv1.NewTask) { t.UniqueMode = mode }
 }
@@ -231,8 +234,9 @@ func InBatch(id string) Option {
 }
 
 // BackoffPolicy defines the delay after a failed attempt: Initial * Multiplier^(failures-1), capped
-// at Maximum, with jitter on the upper half. Delays overrides the formula, and its last element
-// repeats. The zero value selects the queue's policy, which defaults to 1 s doubling up to 1 h.
+// at Maximum. Jitter then selects a delay between half of that and all of it. Delays overrides the
+// formula, and its last element repeats. The zero value selects the queue's policy, which defaults
+// to 1 s doubling up to 1 h.
 type BackoffPolicy struct {
 	Initial    time.Duration
 	Maximum    time.Duration // the default is the larger of 1 h and Initial
@@ -273,7 +277,8 @@ func (p BackoffPolicy) MarshalJSON() ([]byte, error) {
 	})
 }
 
-// When is the parent outcome that lets a dependent task run.
+// When is the outcome that a parent must have for a dependent task to run. A parent is a task that
+// another task depends on.
 type When string
 
 // The kinds of dependencies.
@@ -298,7 +303,7 @@ type Dependency struct {
 }
 
 // DependsOnFailure runs the task only if all given tasks fail, for example to compensate for them.
-// See OnFailure.
+// If one of them completes, the task is cancelled, as described for [OnFailure].
 func DependsOnFailure(ids ...string) Option { return dependencies(OnFailure, ids) }
 
 // DependsOnEnd runs the task after all given tasks finish, whatever their outcome.
@@ -324,7 +329,8 @@ func CancelOnParentFailure() Option {
 // After runs a task in a graph after the named tasks of the same graph complete.
 func After(refs ...string) Option { return members(OnSuccess, refs) }
 
-// AfterFailure runs a task in a graph only if the named tasks of the same graph fail. See OnFailure.
+// AfterFailure runs a task in a graph only if the named tasks of the same graph fail. If one of
+// them completes, the task is cancelled, as described for [OnFailure].
 func AfterFailure(refs ...string) Option { return members(OnFailure, refs) }
 
 // AfterEnd runs a task in a graph after the named tasks of the same graph finish, whatever their

@@ -18,9 +18,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// accepted lists the requests that a Memory supports, the messages inside them, and their fields.
-// Anything else is refused, so that a new option is never ignored silently. A Memory runs no tasks,
-// so the options that control attempts and dispatch are only stored.
+// accepted lists what a Memory, the in-memory fake of the servers, supports. Each key is the name
+// of a request or of a message inside one, and its value lists the supported fields, separated by
+// white space.
+//
+// Other requests and fields are refused, so that a test cannot pass because an option was silently
+// ignored. A Memory runs no tasks, so the options that control attempts and dispatch are only
+// stored.
 var accepted = map[protoreflect.Name]string{
 	"OpenProducerRequest": "name",
 	"EnqueueRequest":      "tasks producer_id sequence acked_below request_id first_sent_at",
@@ -66,7 +70,8 @@ func screen(
 }
 
 // refusedField returns the name of a field that is set in msg, or in a message inside it, and is
-// not accepted. It returns "" if there is none.
+// not accepted. It returns "" if there is none. A message without an entry in accepted, such as a
+// timestamp, may have any fields.
 func refusedField(msg protoreflect.Message) (refused protoreflect.Name) {
 	fields, listed := accepted[msg.Descriptor().Name()]
 	if !listed {
@@ -91,6 +96,7 @@ func refusedField(msg protoreflect.Message) (refused protoreflect.Name) {
 	return refused
 }
 
+// unimplemented returns the error for a method or field that a Memory does not support.
 func unimplemented(what string) error {
 	return status.Error(codes.Unimplemented, fmt.Sprintf(
 		"clienttest.Memory supports only enqueueing: to test %s, use a server from clienttest.Start",

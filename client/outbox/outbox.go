@@ -93,8 +93,9 @@ func (t Table) Statement(tasks ...client.NewTask) (query, argument string, err e
 
 // statement implements Statement for all kinds of table.
 func statement(table AnyTable, tasks []client.NewTask) (query, argument string, err error) {
-	// A task is complete only once its options have been applied, which happens while it is
-	// encoded. An added last option therefore validates it. The caller's slices are not changed.
+	// Each task must be validated with all its options applied, but the options are applied only
+	// inside json.Marshal. So each task gets one more option, which runs last and validates the
+	// finished task. The slices are copied, so that the caller's tasks do not keep that option.
 	checked := slices.Clone(tasks)
 	invalid := make([]error, len(tasks))
 	for i := range checked {
@@ -102,6 +103,7 @@ func statement(table AnyTable, tasks []client.NewTask) (query, argument string, 
 		checked[i].Options = append(slices.Clip(tasks[i].Options), check)
 	}
 
+	// A validation error takes precedence over an error from encoding.
 	list, err := json.Marshal(checked)
 	err = cmp.Or(cmp.Or(invalid...), err)
 	if err != nil {

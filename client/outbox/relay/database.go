@@ -6,12 +6,13 @@ import (
 	"errors"
 )
 
-// database is the relay's view of a program's pool. It holds a connection only during a statement
-// or a transaction.
+// database adapts a program's *sql.DB to the interface that the relay's engine (internal/outbox)
+// needs. It holds a connection only during a statement or a transaction. It is not safe for
+// concurrent use.
 type database struct {
 	pool *sql.DB
 	tx   *sql.Tx            // nil outside a transaction
-	end  context.CancelFunc // interrupts tx
+	end  context.CancelFunc // cancels the context of tx, which aborts the transaction
 }
 
 // Connect does nothing, because the pool connects on demand.
@@ -66,9 +67,11 @@ func scan(rows *sql.Rows) ([]string, error) {
 	return text, err
 }
 
-// Begin starts a transaction that outlives ctx. database/sql uses one context for a whole
-// transaction, so Begin creates a separate one. Begin and Commit cancel that context if their ctx
-// is done before they return.
+// Begin starts a transaction that stays open until Commit or Release, even if ctx is done by then.
+//
+// database/sql rolls a transaction back as soon as the context given to BeginTx is done, so the
+// transaction gets a context of its own. Begin and Commit must still be interruptible, so each
+// cancels the transaction's context if its own ctx is done before it returns.
 func (d *database) Begin(ctx context.Context) (err error) {
 	txCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, end)()
@@ -91,7 +94,9 @@ func (d *database) Commit(ctx context.Context) error {
 // Release rolls back the transaction, if one is open.
 func (d *database) Release(context.Context) {
 	if d.tx != nil {
-		d.end() // first, because a rollback would wait for a database that does not respond
+		// Cancel the transaction's context first. Otherwise Rollback would wait for a database that
+		// does not respond.
+		d.end()
 		_ = d.tx.Rollback()
 		d.tx = nil
 	}

@@ -1,6 +1,7 @@
 // Package relay runs the relay of 'rowlock outbox' in a Go program, with the program's own database
-// and client. Each committed row of an outbox table becomes exactly one task, in order for its key,
-// and is then deleted, even if the program is killed in between.
+// and client. Each committed row of an outbox table becomes exactly one task and is then deleted,
+// even if the program is killed in between. Rows that share a singleton key or a unique key are
+// enqueued in order.
 //
 //	r, err := relay.New(ctx, db, c, relay.Config{Table: outbox.SQLite})
 //	if err != nil {
@@ -32,8 +33,9 @@ import (
 
 // Config configures a Relay. The zero value relays the default table of a PostgreSQL database.
 type Config struct {
-	// Table is the outbox table, whose type is the kind of database, such as [outbox.SQLite]. The
-	// default is [outbox.Default].
+	// Table is the outbox table. Its Go type tells the relay which database it is in: an
+	// [outbox.Table] is in PostgreSQL, and an [outbox.SQLiteTable], such as [outbox.SQLite], is in
+	// SQLite. The default is [outbox.Default].
 	Table outbox.AnyTable
 
 	// PollInterval is how often an idle relay looks for rows. The default is 1 s.
@@ -94,8 +96,9 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 	return relay, nil
 }
 
-// engine returns a new engine for one call. Concurrent calls cannot share one, because its database
-// holds the open transaction.
+// engine returns a new instance of the relay's implementation, which 'rowlock outbox' also uses.
+// Each call of Run or Drain needs its own instance, because the instance's DB holds the open
+// transaction.
 func (r *Relay) engine() *engine.Relay {
 	return &engine.Relay{
 		DB:           &database{pool: r.db},
@@ -121,7 +124,7 @@ func (r *Relay) Stats() outbox.Stats { return r.monitor.Stats() }
 
 // Drain relays the rows that are due, for a test or a short program, and returns how many were
 // enqueued and rejected. A rejected row stays in the table with its error. Drain does not wait for
-// room in a full queue, and stops at a failure of the database or the servers.
+// a full queue to accept tasks again, and stops at a failure of the database or the servers.
 func (r *Relay) Drain(ctx context.Context) (enqueued, rejected int, err error) {
 	done, err := r.engine().Once(ctx)
 	if err != nil {
