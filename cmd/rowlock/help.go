@@ -8,9 +8,10 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// commonFlags names the flags that --help shows for the commands that have many. For any other
-// command, it shows the command's own flags, but not those for logs and credentials. 'rowlock help
-// COMMAND' shows all flags.
+// commonFlags keeps --help short for the commands that have many flags. It maps a command's path to
+// the flags that --help shows, separated by spaces. For a command that is not listed, --help shows
+// the command's own flags, except those for logs and credentials. 'rowlock help COMMAND' shows all
+// flags.
 var commonFlags = map[string]string{
 	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues raft-addr",
 	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config " +
@@ -54,19 +55,19 @@ func configureHelp(p *cli.Program, root *cobra.Command) {
 		p.PrintShortHelp(cmd, strings.Fields(commonFlags[cmd.CommandPath()]))
 	})
 
-	for _, own := range root.Commands() {
-		switch own.Name() {
+	for _, command := range root.Commands() {
+		switch command.Name() {
 		case "help":
-			own.Short = "Describe a command with all its flags"
-			own.Long = ""
-			own.Example = "  rowlock help task get"
-			own.Run = nil
-			own.RunE = func(_ *cobra.Command, args []string) error {
+			command.Short = "Describe a command with all its flags"
+			command.Long = ""
+			command.Example = "  rowlock help task get"
+			command.Run = nil // remove cobra's implementation, which RunE replaces
+			command.RunE = func(_ *cobra.Command, args []string) error {
 				return printFullHelp(p, root, args)
 			}
 		case "completion":
-			own.Example = "  rowlock completion bash >/etc/bash_completion.d/rowlock"
-			for _, shell := range own.Commands() {
+			command.Example = "  rowlock completion bash >/etc/bash_completion.d/rowlock"
+			for _, shell := range command.Commands() {
 				shell.Example = "  " + shell.CommandPath()
 			}
 		}
@@ -77,11 +78,13 @@ func configureHelp(p *cli.Program, root *cobra.Command) {
 func printFullHelp(p *cli.Program, root *cobra.Command, args []string) error {
 	cmd, rest, err := root.Find(args)
 	if err != nil || len(rest) > 0 {
+		// rest has the arguments that follow the last command that Find recognized. If Find fails
+		// without returning any, the last argument is reported.
 		firstUnknown := len(args) - max(1, len(rest))
 		return unknownCommand(cmd, args[firstUnknown])
 	}
 
-	// cobra adds these flags only to the command that runs.
+	// cobra adds --help and --version only to the command that runs, which here is 'help' itself.
 	cmd.InitDefaultHelpFlag()
 	cmd.InitDefaultVersionFlag()
 	p.PrintHelp(cmd)

@@ -133,6 +133,8 @@ func (f *putFlags) request(
 		}
 		req.FailureRate = &share
 	}
+
+	// Zero is a meaningful threshold, so these conditions are sent only if their flags were given.
 	if flags.Changed("age") {
 		req.AgeSeconds = new(time.Duration(f.age).Seconds())
 	}
@@ -160,7 +162,8 @@ func putAlert(
 ) error {
 	resp, err := c.AlertAPI.PutAlert(ctx, req)
 	if err != nil {
-		// A server before 0.9.0 ignores queue_warnings, and so may find no condition.
+		// A server before 0.9.0 ignores queue_warnings. If that is the alert's only condition, the
+		// server reports that there is none, which would mislead the user.
 		if req.GetQueueWarnings() && strings.Contains(err.Error(), "a condition is required") {
 			return cli.Exitf(cli.ExitRefused,
 				"the leader does not support --queue-warnings: upgrade all members to 0.9.0 or later")
@@ -168,6 +171,8 @@ func putAlert(
 		return err
 	}
 
+	// An older server silently drops the conditions that it does not know, so compare the stored
+	// alert with the request.
 	stored := resp.GetAlert()
 	if len(stored.GetSchedules()) < len(req.GetSchedules()) {
 		return cli.Exitf(cli.ExitRefused,
@@ -189,6 +194,8 @@ func parsePercent(text string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
+
+	// The range check is negated so that it also rejects NaN.
 	if !ok || !(percent >= 0 && percent < 100) {
 		return 0, strconv.ErrRange
 	}

@@ -21,21 +21,27 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// 'rowlock backup log' continues the chain of log archives at a destination. It finds the end of
-// the chain (findChainEnd), reads the later entries through the API (read), and writes them as
-// archives (ship). Package logarchive defines the chain.
+// A log archive is a file with consecutive entries of the cluster's Raft log. A restore loads a
+// full backup and then replays the archives that follow it. Each archive starts where the previous
+// archive or a full backup ends, so the archives form a chain, and a logarchive.Link is a position
+// in that chain. Each restore starts a new timeline, and a logarchive.Line lists the full backups
+// and archives of one timeline.
+//
+// 'rowlock backup log' continues the chain at a destination. It finds the end of the chain
+// (findChainEnd), reads the later entries through the API (read), and writes them as archives
+// (ship).
 
 // archivedLog is the output of 'rowlock backup log'.
 type archivedLog struct {
 	Destination string    `json:"destination"`
 	ClusterID   string    `json:"cluster_id"`
 	Timeline    string    `json:"timeline"`
-	After       uint64    `json:"after_index"`
-	Index       uint64    `json:"index"`
+	After       uint64    `json:"after_index"` // the chain's last index before the command
+	Index       uint64    `json:"index"`       // the chain's last index after the command
 	Entries     uint64    `json:"entries"`
 	Archives    int       `json:"archives"`
 	Bytes       int64     `json:"bytes"`
-	StateTime   time.Time `json:"state_time,omitzero"`
+	StateTime   time.Time `json:"state_time,omitzero"` // the cluster's time after the entry at Index
 }
 
 func logCommand(p *cli.Program) *cobra.Command {
@@ -109,9 +115,11 @@ type logShipper struct {
 	options  archive.Options
 	result   archivedLog
 
-	// appliedIndex is the member's applied index when the latest call of read began.
+	// appliedIndex is the last log index that the responding member had applied, according to the
+	// first response in the latest call of read.
 	appliedIndex uint64
-	// lastResponse is the latest response that read received.
+	// lastResponse is the latest response that read received. ship copies the member's ID, version
+	// and feature level from it into the archive's manifest.
 	lastResponse *rowlockv1.ReadLogResponse
 }
 
@@ -130,6 +138,9 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		ClusterID:   status.GetClusterId(),
 		Timeline:    timeline,
 	}
+
+	// Refuse keys that protect the archives less than those recorded at the destination. If the
+	// command has no keys, it takes the recorded recipients.
 	if err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options); err != nil {
 		return err
 	}
@@ -142,20 +153,23 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	l.result.Index = end.Index
 	l.result.StateTime = time.UnixMicro(end.StateTime).UTC()
 
-	// NoteArchived commits an entry, which advances the state time. The archive then covers the time
-	// up to now, even on an idle cluster.
+	// The cluster's time is recorded only in log entries, so an idle cluster's log seems to end long
+	// ago. NoteArchived commits an entry. Calling it before the log is read makes the archives cover
+	// the time up to now.
 	if err := l.noteArchived(ctx, end.Index); err != nil {
 		return err
 	}
 
-	// The first read sets the goal. Entries that are committed after it are left for the next run.
-	for upTo := end.Index + 1; end.Index < upTo; {
+	// A busy cluster's log keeps growing, so the loop needs a fixed goal. The initial goal only
+	// ensures one iteration, which replaces it with the member's applied index. Entries beyond the
+	// goal may be left for the next run.
+	for goal := end.Index + 1; end.Index < goal; {
 		next, err := l.ship(ctx, end)
 		if err != nil {
 			return err
 		}
 		if end.Index == l.result.After {
-			upTo = l.appliedIndex
+			goal = l.appliedIndex
 		}
 		end = next
 	}
@@ -163,7 +177,8 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	return l.noteArchived(ctx, end.Index)
 }
 
-// noteArchived tells the cluster that the log is archived up to an index.
+// noteArchived tells the cluster that the log is archived up to an index. The members retain the
+// entries after that index for the next archive.
 func (l *logShipper) noteArchived(ctx context.Context, index uint64) error {
 	_, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: index})
 	return err
@@ -189,8 +204,9 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 		l.result.ClusterID, l.result.Timeline, l.to, l.to)
 }
 
-// warnOfNewRecipients warns if no full backup has the command's recipients, who can restore nothing
-// from log archives alone.
+// warnOfNewRecipients warns if no full backup is encrypted for the same recipients, or public keys,
+// as the new archives. A restore must start from a full backup, so the holders of those keys could
+// restore nothing from the archives alone.
 func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.Line) {
 	if len(l.options.Recipients) == 0 {
 		return
@@ -213,19 +229,23 @@ func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.L
 func (l *logShipper) resumePoint(
 	ctx context.Context, line *logarchive.Line, keys archive.Keys,
 ) (logarchive.Link, error) {
-	sound, spoilt, err := line.Sound(ctx, l.to, keys)
+	// Ignore unusable archives at the end of the chain, so that their entries are archived again.
+	usable, skipped, err := line.Sound(ctx, l.to, keys)
 	if err != nil {
 		return logarchive.Link{}, err
 	}
-	for _, damaged := range spoilt {
+	for _, damaged := range skipped {
 		warnOfSkipped(l.p.Stderr, damaged.Err)
 	}
-	line = &sound
+	line = &usable
 
 	tail, hasTail, err := line.Tail(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
 	}
+
+	// Never extend a chain that was written from a different log, such as that of a copy of this
+	// cluster.
 	newest, err := line.Newest(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
@@ -236,8 +256,9 @@ func (l *logShipper) resumePoint(
 		}
 	}
 
-	// If the archives stop short of the newest full backup, a minimal read shows whether the members
-	// still have the entries after them.
+	// There is a tail if the archives end before the newest full backup. Resuming there closes the
+	// gap, but only if the members still have the entries after it. A minimal read finds out: it
+	// fails with FailedPrecondition if they are gone.
 	if hasTail {
 		_, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
 			AfterIndex: tail.Index,
@@ -251,16 +272,18 @@ func (l *logShipper) resumePoint(
 		}
 	}
 
+	// Otherwise resume after the newest full backup, or after the archives that follow it.
 	end, err := line.End(ctx, l.to, keys)
 	unreadable := errors.Is(err, bucket.ErrUnreadable)
 	if logarchive.Unusable(err) && !unreadable && len(line.Fulls) > 1 {
-		// Fall back to the previous full backup.
+		// The newest full backup is damaged or not properly signed, so start over without it.
 		warnOfSkipped(l.p.Stderr, err)
 		line.Fulls = line.Fulls[:len(line.Fulls)-1]
 		return l.resumePoint(ctx, line, keys)
 	}
 	if unreadable {
-		// The log is worth keeping, because the backup may become readable again.
+		// The backup cannot be read at the moment, but may become readable again. Archive the entries
+		// after it anyway, so that they can then be restored.
 		warnOfSkipped(l.p.Stderr, err)
 		return logarchive.Link{Index: line.Fulls[len(line.Fulls)-1].Index}, nil
 	}
@@ -290,8 +313,9 @@ func (l *logShipper) checkSameHistory(ctx context.Context, manifest archive.Mani
 		manifest.Name(), l.result.ClusterID, l.to)
 }
 
-// read implements logarchive.Log by fetching entries from the cluster. It stops at the applied
-// index in the first response.
+// read implements logarchive.Log. It fetches the entries after end from the cluster, and passes
+// each to take. It stops after the response that brings their total size to bytes, or that reaches
+// the applied index reported in the first response.
 func (l *logShipper) read(
 	ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error,
 ) error {

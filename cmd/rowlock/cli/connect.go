@@ -31,8 +31,11 @@ import (
 type ClientFlags struct {
 	p *Program
 
-	addrs    []string
-	addrFlag *pflag.Flag // nil once the addresses are final
+	addrs []string
+
+	// addrFlag is the --addr flag. If the user has not set it, and a worker runs this program,
+	// inheritAddrs takes the worker's addresses. addrFlag is nil once the addresses are final.
+	addrFlag *pflag.Flag
 
 	tokenFile   string
 	workerToken string // API token of the worker that runs this program
@@ -44,10 +47,10 @@ type ClientFlags struct {
 	reason          string
 
 	keys            PayloadKeys // registered only by commands that handle payloads
-	warnedEncrypted bool
+	warnedEncrypted bool        // the warning about a filter on encrypted payloads was printed
 
 	requestID      string // the --request-id that the user gave
-	warnedReplayed bool
+	warnedReplayed bool   // the warning that this request ID was already used was printed
 }
 
 // ClientFlags registers the connection flags.
@@ -157,18 +160,20 @@ func (p *Program) Ask(
 		return err
 	}
 
-	// The ClientFlags of cmd are not accessible here, so a stand-in command gets its own, and the
-	// values that were given are copied to them.
-	probe := &cobra.Command{}
-	probe.SetContext(ctx)
-	connect := p.ClientFlags(probe.Flags())
+	// Run needs a ClientFlags, but the one that cmd registered is not accessible from cmd. So
+	// register the same flags on a stand-in command, and copy the values that the user gave.
+	standIn := &cobra.Command{}
+	standIn.SetContext(ctx)
+	connect := p.ClientFlags(standIn.Flags())
 
 	var problem error
-	probe.Flags().VisitAll(func(flag *pflag.Flag) {
+	standIn.Flags().VisitAll(func(flag *pflag.Flag) {
 		given := cmd.Flags().Lookup(flag.Name)
 		if problem != nil || given == nil || !given.Changed {
 			return
 		}
+
+		// A list's String method adds brackets, which Set would not accept as list syntax.
 		if list, ok := given.Value.(pflag.SliceValue); ok {
 			problem = flag.Value.Set(strings.Join(list.GetSlice(), ","))
 		} else {
@@ -179,7 +184,7 @@ func (p *Program) Ask(
 		return problem
 	}
 
-	return connect.Run(probe, body)
+	return connect.Run(standIn, body)
 }
 
 // Only connects to the server at addr instead of the servers in --addr, with the same credentials.
@@ -236,17 +241,22 @@ func isNoResponse(message string) bool {
 // maxWaitTaskDuration is the longest time for which the server holds a WaitTask request.
 const maxWaitTaskDuration = time.Minute
 
-// invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name
-// the flags that can fix them.
+// invoke is the gRPC interceptor for every unary request. It applies --call-timeout, prints
+// warnings about the request and its response, and rewrites transport errors to name the flags that
+// can fix them.
 func (f *ClientFlags) invoke(
 	ctx context.Context, method string, request, reply any,
 	cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	f.warnEncryptedFilter(request)
+
+	// If a worker runs this program for a task, identify that task in requests that add work.
 	f.p.addLease(request)
 
 	timeout := f.callTimeout
-	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // WaitTask is a long poll.
+
+	// The server holds a WaitTask request open while it waits, which must not count against the timeout.
+	if method == rowlockv1.WatchService_WaitTask_FullMethodName {
 		timeout += maxWaitTaskDuration
 	}
 	bounded, cancel := context.WithTimeout(ctx, timeout)
@@ -254,6 +264,7 @@ func (f *ClientFlags) invoke(
 	err := invoke(bounded, method, request, reply, cc, opts...)
 	f.warnReplayed(reply)
 
+	// Blame --call-timeout only if it was that deadline that expired, and not the caller's.
 	result := status.Convert(err)
 	if result.Code() == codes.DeadlineExceeded && ctx.Err() == nil && bounded.Err() != nil {
 		return status.Errorf(codes.DeadlineExceeded,
@@ -265,6 +276,9 @@ func (f *ClientFlags) invoke(
 // explainTransportError replaces an error of the transport with one that names its likely cause. It
 // returns any other error, including nil, unchanged.
 func (f *ClientFlags) explainTransportError(ctx context.Context, cc *grpc.ClientConn, err error) error {
+	// wrongPort means that the message suggests a peer that does not serve the API, although a
+	// stalled server can cause the same messages. An error with details was sent by a server, so it
+	// is not an error of the transport.
 	result := status.Convert(err)
 	wrongPort := fault.WrongPort(result.Message())
 	fromTransport := (result.Code() == codes.Unavailable || wrongPort) && len(result.Details()) == 0
@@ -272,7 +286,9 @@ func (f *ClientFlags) explainTransportError(ctx context.Context, cc *grpc.Client
 		return err
 	}
 
-	// Problems with TLS get the code Unauthenticated, which prevents retries that cannot succeed.
+	// Look for a mismatch in the use of TLS. diagnose connects again to see whether the server
+	// requires TLS or a client certificate. These errors get the code Unauthenticated, because the
+	// client would keep retrying Unavailable, and a retry cannot succeed.
 	addr := strings.TrimPrefix(cc.Target(), "passthrough:///")
 	if !wrongPort || !f.tls.used() {
 		if missing := f.tls.diagnose(ctx, addr); missing != "" {

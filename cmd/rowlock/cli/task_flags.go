@@ -19,6 +19,14 @@ import (
 
 // TaskFlags describe one task. The commands that enqueue a task, spawn a child or define a schedule
 // share them.
+//
+// Three methods turn the flags into a task. Each calls the one before it and validates more:
+//
+//   - Changes only parses the flags. It is for updating a stored task template, where a zero
+//     removes an option.
+//   - Part also refuses such zeros. It is for a new task whose other fields, such as its queue,
+//     the caller has yet to fill in.
+//   - Task also sets the queue, and validates the complete task.
 type TaskFlags struct {
 	payload      string
 	raw          bool
@@ -27,8 +35,8 @@ type TaskFlags struct {
 	timeout      time.Duration
 	ttl          time.Duration
 	giveUpAfter  time.Duration
-	window       time.Duration
-	debounce     time.Duration
+	window       time.Duration // --unique-window
+	debounce     time.Duration // --debounce-max
 	priority     uint32
 	cost         string
 	uniqueMode   string
@@ -112,7 +120,8 @@ func (t *TaskFlags) AddForChild(flags *pflag.FlagSet) {
 	flags.Lookup("trace-context").Usage = "W3C traceparent to continue (default: the parent's)"
 }
 
-// Task builds a task for the given queue, and validates it as the servers would.
+// Task builds a complete task for the given queue. In addition to the checks of Part, it applies
+// the servers' checks that do not depend on their state.
 func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlockv1.NewTask, error) {
 	task, err := t.Part(p, flags)
 	if err != nil {
@@ -120,15 +129,19 @@ func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlo
 	}
 	task.Queue = queue
 	if err := taskfile.Check(task); err != nil {
-		// The message names fields as in a task file, and inFlags converts them to flag names.
+		// The message names fields as in a task file. Before main prints the error, it replaces those
+		// names with flag names. It skips errors from Usagef, which is why this one uses Exitf.
 		return nil, Exitf(ExitUsage, "%s", err)
 	}
 	return task, nil
 }
 
-// Part builds a task from the flags without checking that it is complete.
+// Part builds a new task that the caller will complete. In addition to the parsing of Changes, it
+// refuses an explicit zero for inheritedFlags, and checks the ranges of --give-up-after and --cost.
+// It does not require a queue, or check that the options fit together.
 func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
-	// An explicit zero is unlikely to mean the queue's setting.
+	// The API reads a zero in these options as "use the queue's setting". A user who types a zero is
+	// unlikely to mean that, so refuse it.
 	for _, name := range inheritedFlags {
 		flag := flags.Lookup(name)
 		if flag.Changed && (flag.Value.String() == "0" || flag.Value.String() == "0s") {
@@ -150,7 +163,8 @@ func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, 
 // inheritedFlags are the options for which the API treats zero as "use the queue's setting".
 var inheritedFlags = []string{"max-attempts", "max-worker-deaths", "timeout", "ttl"}
 
-// Changes is like Part, but accepts zero for an option whose stored value is to be removed.
+// Changes parses the flags into a task, and reads the payload. Unlike Part, it accepts an explicit
+// zero, with which 'schedule set' removes an option from the stored task. The result points into t.
 func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
 	if err := AtMostOne(flags, "delay", "at"); err != nil {
 		return nil, err
@@ -181,6 +195,8 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 		return nil, err
 	}
 
+	// The API distinguishes an absent option from a zero for these fields, so they are set only if
+	// their flags were given.
 	if t.onFailure.GetKind() != "" || t.onFailure.GetQueue() != "" {
 		t.new.OnFailure = &t.onFailure
 	}
@@ -261,11 +277,11 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	if raw {
 		return payload, nil
 	}
-	clean, err := jsonPayload(payload, "--payload "+text)
+	normalized, err := jsonPayload(payload, "--payload "+text)
 	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") {
 		return payload, nil // Stdin and files not named *.json can contain any bytes.
 	}
-	return clean, err
+	return normalized, err
 }
 
 // jsonPayload converts a payload to UTF-8 and checks that it is valid JSON.
@@ -284,8 +300,8 @@ func jsonPayload(payload []byte, source string) ([]byte, error) {
 // dependencyFlags specify dependencies on outcomes other than success, and what happens when a
 // required parent fails.
 type dependencyFlags struct {
-	failure, end []string
-	cancel       bool
+	failure, end []string // the task IDs in --depends-on-failure and --depends-on-end
+	cancel       bool     // --cancel-on-parent-failure
 }
 
 func (k *dependencyFlags) add(flags *pflag.FlagSet) {

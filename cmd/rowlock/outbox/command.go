@@ -103,7 +103,8 @@ func (f *relayFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.once, "once", false, "exit when the table is empty")
 }
 
-// relay validates the flags, and returns the relay that they describe. The caller sets its Tasks.
+// relay validates the flags, and returns the relay that they describe. The caller must set the
+// relay's Tasks field once it has connected to the servers.
 func (f *relayFlags) relay(p *cli.Program) (*outbox.Relay, error) {
 	if f.poll <= 0 {
 		return nil, cli.Usagef("--poll %s: want more than 0", f.poll)
@@ -121,6 +122,9 @@ func (f *relayFlags) relay(p *cli.Program) (*outbox.Relay, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The DSN can name a schema, which applies unless --table has its own. A table name is split at
+	// its dots when it is quoted, so the schema must not contain one.
 	table := f.table
 	if schema != "" && !strings.Contains(table, ".") {
 		if strings.Contains(schema, ".") {
@@ -156,11 +160,12 @@ func relayOnce(ctx context.Context, relay *outbox.Relay, out *cli.Output) error 
 // isPostgres reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
 func isPostgres(dsn string) bool {
 	start, _, _ := strings.Cut(strings.TrimSpace(dsn), ":")
-	scheme, _, _ := strings.Cut(start, "+") // SQLAlchemy appends its driver
+	scheme, _, _ := strings.Cut(start, "+") // SQLAlchemy's URLs name a driver, as in postgresql+psycopg://
 	isURL := scheme == "postgres" || scheme == "postgresql"
 	return start == "" || isURL || strings.Contains(start, "=")
 }
 
+// withExitCode gives the relay's known errors their exit codes. It returns other errors unchanged.
 func withExitCode(err error) error {
 	switch {
 	case errors.Is(err, outbox.ErrTimeout):

@@ -17,11 +17,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// A hold keeps some of a queue's tasks from starting until it ends or is lifted. Its target selects
+// those tasks: the tasks of one fair key (such as a tenant ID), of one kind, or of the whole queue.
+// A fair key or a kind can also have a circuit breaker, which is open while it makes their tasks
+// wait after repeated failures. 'queue lift' ends both the hold and the breaker's wait.
+
 // targetUsage ends the usage line of a command with targetFlags.
 const targetUsage = " QUEUE (--fair-key KEY | --kind KIND | --whole-queue)"
 
-// single is a string flag that cannot be repeated. Keeping only the last value would silently leave
-// the other keys unchanged.
+// single is a string flag that cannot be repeated with a different value. An ordinary flag keeps
+// only its last value, so "--fair-key a --fair-key b" would silently leave the key a unchanged.
 type single string
 
 func (s *single) String() string { return string(*s) }
@@ -131,6 +136,8 @@ func placeHold(
 		return err
 	}
 
+	// A hold creates its queue, so a mistyped name would go unnoticed. Check first whether the queue
+	// exists, to warn about that afterward.
 	queue := req.GetName()
 	created := isNew(ctx, c, out, queue)
 	resp, err := c.QueueAPI.HoldTasks(ctx, req)
@@ -140,7 +147,8 @@ func placeHold(
 	warnCreated(p, created, queue)
 	warnUnusedKey(ctx, p, c, queue, req.GetTarget().GetFairKey())
 
-	// The response has no hold if it has ended already.
+	// A very short hold can end before the server responds, and the response then has no hold. In
+	// that case, print the requested target as a hold that ends now.
 	hold := render.Hold{Target: render.NewHoldTarget(req.GetTarget()), Until: new(p.Now().UTC())}
 	if resp.GetHold() != nil {
 		hold = render.NewHold(resp.GetHold())
@@ -152,7 +160,8 @@ func placeHold(
 	return out.Print(hold, func(t *render.Table) { hold.Table(t, p.Now()) })
 }
 
-// outlasts reports whether a hold was set for longer than length.
+// outlasts reports whether a hold was set for longer than length, which shows that it is an earlier
+// hold and not the requested one. It ignores a difference of up to a millisecond.
 func outlasts(hold render.Hold, length time.Duration) bool {
 	if hold.Until == nil {
 		return true
@@ -160,8 +169,8 @@ func outlasts(hold render.Hold, length time.Duration) bool {
 	return hold.SetAt != nil && hold.Until.Sub(*hold.SetAt)-length > time.Millisecond
 }
 
-// warnUnusedKey warns about a key that may be mistyped, because the intended customer's tasks then
-// keep starting.
+// warnUnusedKey warns if no pending or running task has the held fair key. The key may be mistyped,
+// in which case the tasks that the user meant to hold keep starting.
 func warnUnusedKey(ctx context.Context, p *cli.Program, c *cli.Connection, queue, key string) {
 	if key == "" {
 		return
@@ -217,7 +226,8 @@ func liftHold(
 		return err
 	}
 
-	// The response does not tell a closed breaker from a lifted hold, so look before the request.
+	// The response does not say whether a breaker was closed or a hold was lifted, so check for an
+	// open breaker before the request. Only the human-readable output needs to know.
 	hadBreaker := out.People() && hasOpenBreaker(ctx, c, queue, target)
 	req := &rowlockv1.LiftHoldRequest{Name: queue, Target: target, RequestId: cli.NewRequestID()}
 	resp, err := c.QueueAPI.LiftHold(ctx, req)
@@ -245,6 +255,8 @@ func liftHold(
 func hasOpenBreaker(
 	ctx context.Context, c *cli.Connection, queue string, target *rowlockv1.HoldTarget,
 ) bool {
+	// One request serves both types of target: the response has the requested fair key with its
+	// breaker, and also the open breakers of kinds.
 	request := &rowlockv1.ListKeysRequest{Name: queue, FairKey: new(target.GetFairKey())}
 	resp, err := c.QueueAPI.ListKeys(ctx, request)
 	if err != nil {
@@ -258,10 +270,10 @@ func hasOpenBreaker(
 // shownKeyHolds is the number of held keys that are shown with a queue.
 const shownKeyHolds = 10
 
-// addHolds adds a queue's holds to its output form.
+// addHolds fetches a queue's holds, and adds them to the queue's output form.
 func addHolds(ctx context.Context, c *cli.Connection, queue *render.Queue, stale bool) error {
 	if queue.Held == nil {
-		return nil
+		return nil // the queue has no holds
 	}
 
 	resp, err := c.QueueAPI.ListKeys(ctx, &rowlockv1.ListKeysRequest{
@@ -271,6 +283,8 @@ func addHolds(ctx context.Context, c *cli.Connection, queue *render.Queue, stale
 		Stale: stale,
 	})
 
+	// The response lists the holds on the whole queue and on kinds separately from the held fair
+	// keys. After an error, both lists are empty.
 	for _, hold := range resp.GetHolds() {
 		queue.Holds = append(queue.Holds, render.NewHold(hold))
 	}

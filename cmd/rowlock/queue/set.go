@@ -55,6 +55,9 @@ until one succeeds. 'rowlock queue lift' closes an open breaker, and --breaker o
 			if err := completeBackoff(ctx, c, cmd.Flags(), request); err != nil {
 				return err
 			}
+
+			// SetQueue creates a missing queue, so a mistyped name would go unnoticed. Check first
+			// whether the queue exists, to warn about that afterward.
 			created := isNew(ctx, c, out, args[0])
 			resp, err := c.QueueAPI.SetQueue(ctx, request)
 			if err != nil {
@@ -131,9 +134,13 @@ var settingFields = []struct{ flag, field string }{
 	{"keep-step-values", "keep_step_values"},
 }
 
-// request builds a request that changes only the settings whose flags were set.
+// request builds a request that changes only the settings whose flags were set. It names those
+// settings in the request's Fields, which is how the servers tell a reset to zero from an omitted
+// flag.
 func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQueueRequest, error) {
 	s.settings.MaxBytes = uint64(s.maxBytes)
+
+	// "--dead-letter-queue none" removes the setting, which the API expresses as an empty name.
 	if _, none := input.Name(s.settings.GetDeadLetterQueue(), []string{noLimit}); none {
 		s.settings.DeadLetterQueue = ""
 	}
@@ -195,8 +202,10 @@ func (s *setFlags) setDurations() error {
 	return nil
 }
 
-// completeBackoff copies the queue's current backoff values for the flags that were not set,
-// because the API replaces the backoff as a whole.
+// completeBackoff fills in the parts of the request's backoff that the user did not specify, from
+// the queue's current settings. The API replaces the backoff as a whole, so setting only
+// --backoff-maximum would otherwise reset the initial delay and the multiplier. --retry-delays
+// overrides those three values, so it needs no completion.
 func completeBackoff(
 	ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest,
 ) error {

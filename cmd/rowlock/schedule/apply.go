@@ -24,7 +24,8 @@ import (
 // schedules that differ, and deletes those that are pruned. The second phase is not atomic, but the
 // same command continues it after a failure.
 //
-// read.go parses the files, and changes.go finds the fields that differ.
+// An entry is a schedule that was read from a file. To prune is to delete the stored schedules that
+// are not among the entries. read.go parses the files, and changes.go finds the fields that differ.
 
 // applied is the outcome for one schedule.
 type applied struct {
@@ -80,12 +81,12 @@ that only this file uses: --prune then deletes only schedules that have it.`,
 			return cli.Usagef("--prefix requires --prune, and a name prefix such as shop-")
 		}
 
-		entries, empty, err := readFiles(p, *paths, applier.prune)
+		entries, emptyFile, err := readFiles(p, *paths, applier.prune)
 		if err != nil {
 			return cli.Usagef("%s; nothing was changed", err)
 		}
 		return applier.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return applier.apply(ctx, c, entries, empty)
+			return applier.apply(ctx, c, entries, emptyFile)
 		})
 	}
 	return cmd
@@ -99,10 +100,11 @@ type applier struct {
 	confirm *cli.Confirmation
 
 	prune, allowEmpty, dryRun bool
-	prefix                    string // of the names that may be pruned
+	prefix                    string // only schedules whose names have this prefix may be pruned
 
-	// importing limits the changes to what a crontab describes: other settings are kept, and only its
-	// removed entries are pruned.
+	// importing is set for 'schedule import --apply', whose entries were converted from a crontab. A
+	// stored schedule then keeps the settings that a crontab cannot express, and only the schedules
+	// whose commands have left the crontab are pruned.
 	importing bool
 }
 
@@ -117,16 +119,20 @@ func newApplier(p *cli.Program, cmd *cobra.Command) *applier {
 	return a
 }
 
-// apply stores the entries. empty is the path of a file without schedules, if any.
+// apply stores the entries, prunes other schedules if requested, and prints the results. emptyFile
+// is the path of an input file without schedules, or "" if there is none.
 func (a *applier) apply(
-	ctx context.Context, c *cli.Connection, entries []entry, empty string,
+	ctx context.Context, c *cli.Connection, entries []entry, emptyFile string,
 ) error {
+	// Match the entries that were converted from a crontab with the schedules of an earlier import.
+	// removed names the schedules whose commands are no longer in the crontab.
 	removed, err := a.reimport(ctx, c, entries)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 
-	// Compare encrypted payloads, so that a key rotation is a change.
+	// Read payloads as they are stored, without decrypting them. A schedule whose payload is
+	// encrypted with an old key then counts as changed, and is stored again with the current key.
 	ctx = client.AsStored(ctx)
 	results, err := compare(ctx, c, entries)
 	if err != nil {
@@ -138,10 +144,11 @@ func (a *applier) apply(
 		return err
 	}
 
-	if len(gone) > 0 && empty != "" && !a.allowEmpty {
+	// A file may be empty by accident, so it must not cause deletions without --allow-empty.
+	if len(gone) > 0 && emptyFile != "" && !a.allowEmpty {
 		return cli.Usagef(
 			"%s has no schedules, so --prune would delete %s: pass --allow-empty to do so; nothing was changed",
-			empty, render.Count(len(gone), "schedule"))
+			emptyFile, render.Count(len(gone), "schedule"))
 	}
 
 	printWarnings(a.p, results)
@@ -167,8 +174,10 @@ func (a *applier) apply(
 	return nil
 }
 
-// pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries
-// instead.
+// pruned returns the schedules to delete. For 'schedule apply --prune', those are the stored
+// schedules that have the prefix and are not among the entries. Otherwise the candidates are the
+// schedules in removed, whose commands have left the crontab. Without --prune, they are kept with a
+// warning.
 func (a *applier) pruned(
 	ctx context.Context, c *cli.Connection, entries []entry, removed []string,
 ) (gone []applied, err error) {
@@ -191,7 +200,7 @@ func (a *applier) pruned(
 
 // readFiles combines the schedules of several files. It also returns the path of a file that has
 // none, if any.
-func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty string, err error) {
+func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, emptyFile string, err error) {
 	hasMorePages := func(e entry) bool { return e.morePages }
 	sources := map[string]string{} // the path of the file that has each name
 	for _, path := range paths {
@@ -212,11 +221,11 @@ func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty s
 		}
 
 		if len(entries) == 0 {
-			empty = path
+			emptyFile = path
 		}
 		all = append(all, entries...)
 	}
-	return all, empty, nil
+	return all, emptyFile, nil
 }
 
 func printWarnings(p *cli.Program, results []applied) {
@@ -242,7 +251,8 @@ func (a *applier) print(results []applied) error {
 }
 
 // store puts the new and changed schedules, and then deletes the pruned schedules. In this order, a
-// renamed schedule is not lost if a put fails.
+// renamed schedule is not lost if a put fails. results[i] is the result of comparing entries[i],
+// and gone lists the schedules to delete.
 func store(ctx context.Context, c *cli.Connection, entries []entry, results, gone []applied) error {
 	failed := func(name string, err error) error {
 		if err != nil {
@@ -306,6 +316,8 @@ func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applied, e
 	}
 	keepSpacing(entry, stored)
 
+	// The dry run validates the entry, and returns the schedule as it would be stored. With
+	// SkipIfEnded, a new schedule whose ticks are all in the past is skipped instead of refused.
 	entry.DryRun = true
 	entry.SkipIfEnded = true
 	checked, err := c.ScheduleAPI.PutSchedule(ctx, entry.PutScheduleRequest)
@@ -331,10 +343,14 @@ func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applied, e
 	return result, err
 }
 
-// keepPayloads copies the stored schedule's payloads to an entry that came from the API's list,
-// which omits payloads.
+// keepPayloads handles an entry that is an API response without payloads. The API omits payloads
+// when it lists schedules, so storing such an entry unchanged would erase them. keepPayloads copies
+// them from the stored schedule, which is nil if there is none, and fails if it cannot.
 func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
 	to, from := templates(entry), templates(stored)
+
+	// Unless the entry certainly came from a list, a new schedule may really have no payload, so it
+	// only gets a warning.
 	if stored == nil && !entry.listed {
 		return []string{
 			"it has no payload; if it comes from the API's list, which omits payloads, use 'rowlock schedule export'",
@@ -361,9 +377,9 @@ func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, e
 	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
 }
 
-// keepSpacing keeps each stored payload that differs from the entry's only in the spacing of its
-// JSON, as after an export. The servers compare bytes, and would treat the unfinished runs as
-// outdated.
+// keepSpacing gives the entry each stored payload that differs from its own only in the white space
+// of its JSON, as can happen after an export. The servers compare bytes, so they would otherwise
+// see a changed schedule, and treat its unfinished runs as outdated.
 func keepSpacing(entry entry, stored *rowlockv1.Schedule) {
 	to, from := templates(entry), templates(stored)
 	for i := range min(len(to), len(from)) {

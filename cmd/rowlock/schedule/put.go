@@ -15,7 +15,8 @@ import (
 
 // 'schedule put' and 'schedule set' (set.go) share their flags, and both store a whole schedule.
 // They differ in what the flags are applied to: put starts from an empty schedule, and set from the
-// stored one. A schedule's template is what each tick enqueues: a task, a workflow or a batch.
+// stored one. A tick is one scheduled time, and a schedule's template is what each tick enqueues: a
+// task, a workflow or a batch.
 
 func putCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -85,8 +86,9 @@ minute. With --deadline, those reports wait until the deadline too.`,
 		}
 
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			// A start in the past gets a warning only if the schedule is new. The put reports any error
-			// that matters.
+			// A start in the past gets a warning only if the schedule is new, so look for the schedule
+			// before it is stored. A failed lookup is ignored, because the put reports any error that
+			// matters.
 			var existing *rowlockv1.GetScheduleResponse
 			if request.GetSpec().GetStartAt() != nil {
 				get := &rowlockv1.GetScheduleRequest{Name: request.GetName()}
@@ -149,7 +151,7 @@ type schedulePut struct {
 
 	// The template.
 	task  cli.TaskFlags
-	tasks *pflag.FlagSet // flags that describe a single task
+	tasks *pflag.FlagSet // the flags that task has registered, which describe a single task
 	graph string         // path of the workflow file
 }
 
@@ -206,55 +208,56 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 }
 
 // readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from
-// the task flags and the queue argument.
+// the task flags and the queue argument. queueArgs has that argument, or is empty if it was
+// omitted.
 func (s *schedulePut) readTemplate(
-	p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string,
+	p *cli.Program, flags *pflag.FlagSet, schedule *rowlockv1.Schedule, queueArgs []string,
 ) (err error) {
-	flag := ""
+	fileFlag := ""
 	for _, name := range []string{"workflow", "batch"} {
 		if flags.Changed(name) {
-			flag = name
+			fileFlag = name
 		}
 	}
 
-	if flag == "" {
-		if len(queue) == 0 {
+	if fileFlag == "" {
+		if len(queueArgs) == 0 {
 			return cli.Usagef(
 				"a queue is required: use 'rowlock schedule put NAME QUEUE', or pass --workflow or --batch")
 		}
-		to.Task, err = s.task.Task(p, flags, queue[0])
+		schedule.Task, err = s.task.Task(p, flags, queueArgs[0])
 		return err
 	}
 
-	if len(queue) > 0 {
-		return cli.Usagef("omit the queue %s: the --%s file specifies the queues", queue[0], flag)
+	if len(queueArgs) > 0 {
+		return cli.Usagef("omit the queue %s: the --%s file specifies the queues", queueArgs[0], fileFlag)
 	}
-	if other := s.changedTaskFlag(flag); other != "" {
+	if other := s.changedTaskFlag(fileFlag); other != "" {
 		return cli.Usagef(
 			"--%s applies only to single-task schedules: set task options in the --%s file",
-			other, flag)
+			other, fileFlag)
 	}
 
-	path := flags.Lookup(flag).Value.String()
-	if err := readTemplateFile(p, flag, path, to); err != nil {
-		return cli.Usagef("--%s %s: %s; nothing was stored", flag, path, err)
+	path := flags.Lookup(fileFlag).Value.String()
+	if err := readTemplateFile(p, fileFlag, path, schedule); err != nil {
+		return cli.Usagef("--%s %s: %s; nothing was stored", fileFlag, path, err)
 	}
 	return nil
 }
 
 // readTemplateFile replaces a schedule's template with the contents of a file. flag is "workflow"
 // or "batch".
-func readTemplateFile(p *cli.Program, flag, path string, to *rowlockv1.Schedule) error {
-	to.Task = nil
-	to.Workflow = nil
-	to.Batch = nil
+func readTemplateFile(p *cli.Program, flag, path string, schedule *rowlockv1.Schedule) error {
+	schedule.Task = nil
+	schedule.Workflow = nil
+	schedule.Batch = nil
 
 	text, err := taskfile.ReadWhole(path, p.Stdin)
 	if err != nil {
 		return err
 	}
 	if flag == "batch" {
-		to.Batch, err = taskfile.ParseBatch(text)
+		schedule.Batch, err = taskfile.ParseBatch(text)
 		return err
 	}
 
@@ -262,15 +265,16 @@ func readTemplateFile(p *cli.Program, flag, path string, to *rowlockv1.Schedule)
 	if err != nil {
 		return err
 	}
-	to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
+	schedule.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
 	return nil
 }
 
-// changedTaskFlag returns the name of a single-task flag that was set, other than but. It returns
-// "" if there is none.
-func (s *schedulePut) changedTaskFlag(but string) (name string) {
+// changedTaskFlag returns the name of a single-task flag that was set, ignoring the flag named
+// except. It returns "" if there is none. The exception is needed because --batch is registered as
+// a task flag.
+func (s *schedulePut) changedTaskFlag(except string) (name string) {
 	s.tasks.VisitAll(func(f *pflag.Flag) {
-		if name == "" && f.Changed && f.Name != but {
+		if name == "" && f.Changed && f.Name != except {
 			name = f.Name
 		}
 	})
@@ -284,7 +288,7 @@ var unsupportedTaskFlags = []string{
 
 // request builds a complete schedule from the flags.
 func (s *schedulePut) request(
-	p *cli.Program, flags *pflag.FlagSet, name string, queue []string,
+	p *cli.Program, flags *pflag.FlagSet, name string, queueArgs []string,
 ) (*rowlockv1.PutScheduleRequest, error) {
 	// For these flags, zero would silently select the default.
 	ranges := map[string]string{
@@ -299,34 +303,34 @@ func (s *schedulePut) request(
 		}
 	}
 
-	to := &rowlockv1.Schedule{Name: name}
-	if err := s.change(flags, to); err != nil {
+	schedule := &rowlockv1.Schedule{Name: name}
+	if err := s.change(flags, schedule); err != nil {
 		return nil, err
 	}
-	if to.GetSpec().GetExpression() == "" {
+	if schedule.GetSpec().GetExpression() == "" {
 		return nil, cli.Usagef("--cron or --every is required")
 	}
-	if err := s.readTemplate(p, flags, to, queue); err != nil {
+	if err := s.readTemplate(p, flags, schedule, queueArgs); err != nil {
 		return nil, err
 	}
-	return s.put(to), nil
+	return s.put(schedule), nil
 }
 
 // put returns the request that stores a schedule.
-func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
+func (s *schedulePut) put(schedule *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
 	return &rowlockv1.PutScheduleRequest{
-		Name:            to.GetName(),
-		Spec:            to.GetSpec(),
-		Task:            to.GetTask(),
-		Workflow:        to.GetWorkflow(),
-		Batch:           to.GetBatch(),
-		Misfire:         to.GetMisfire(),
-		Overlap:         to.GetOverlap(),
-		HistoryTicks:    to.GetHistoryTicks(),
-		MaxRuns:         to.GetMaxRuns(),
-		MaxFailures:     to.GetMaxFailures(),
-		DeadlineSeconds: to.GetDeadlineSeconds(),
-		Paused:          to.GetPaused(),
+		Name:            schedule.GetName(),
+		Spec:            schedule.GetSpec(),
+		Task:            schedule.GetTask(),
+		Workflow:        schedule.GetWorkflow(),
+		Batch:           schedule.GetBatch(),
+		Misfire:         schedule.GetMisfire(),
+		Overlap:         schedule.GetOverlap(),
+		HistoryTicks:    schedule.GetHistoryTicks(),
+		MaxRuns:         schedule.GetMaxRuns(),
+		MaxFailures:     schedule.GetMaxFailures(),
+		DeadlineSeconds: schedule.GetDeadlineSeconds(),
+		Paused:          schedule.GetPaused(),
 		DryRun:          s.dryRun,
 		RequestId:       cli.NewRequestID(),
 	}
@@ -334,7 +338,7 @@ func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest 
 
 // change applies the timing and policy flags that were set to a schedule, and leaves the other
 // fields unchanged.
-func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
+func (s *schedulePut) change(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
 	for _, pair := range [][2]string{{"cron", "every"}, {"workflow", "batch"}} {
 		if err := cli.AtMostOne(flags, pair[0], pair[1]); err != nil {
 			return err
@@ -346,46 +350,49 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 		}
 	}
 
-	if to.GetSpec() == nil {
-		to.Spec = &rowlockv1.ScheduleSpec{}
+	if schedule.GetSpec() == nil {
+		schedule.Spec = &rowlockv1.ScheduleSpec{}
 	}
-	if to.GetMisfire() == nil {
-		to.Misfire = &rowlockv1.Misfire{}
+	if schedule.GetMisfire() == nil {
+		schedule.Misfire = &rowlockv1.Misfire{}
 	}
-	if err := s.times(flags, to.GetSpec()); err != nil {
+	if err := s.times(flags, schedule.GetSpec()); err != nil {
 		return err
 	}
-	if err := s.setDurations(flags, to); err != nil {
+	if err := s.setDurations(flags, schedule); err != nil {
 		return err
 	}
 
 	if flags.Changed("history") {
-		to.HistoryTicks = s.history
+		schedule.HistoryTicks = s.history
 	}
 	if flags.Changed("max-runs") {
-		to.MaxRuns = s.runs
+		schedule.MaxRuns = s.runs
 	}
 	if flags.Changed("max-failures") {
-		to.MaxFailures = s.failed
+		schedule.MaxFailures = s.failed
 	}
 
-	to.Paused = to.GetPaused() || s.paused
-	return s.policies(flags, to)
+	// --paused can pause a schedule, but omitting it does not resume one.
+	schedule.Paused = schedule.GetPaused() || s.paused
+	return s.policies(flags, schedule)
 }
 
 // setDurations applies --jitter, --grace and --deadline.
-func (s *schedulePut) setDurations(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
+func (s *schedulePut) setDurations(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
 	durations := []struct {
 		flag  string
 		value time.Duration
 		field *float64
 	}{
-		{"jitter", s.jitter, &to.Spec.JitterSeconds},
-		{"grace", s.grace, &to.Misfire.GraceSeconds},
-		{"deadline", time.Duration(s.within), &to.DeadlineSeconds},
+		{"jitter", s.jitter, &schedule.Spec.JitterSeconds},
+		{"grace", s.grace, &schedule.Misfire.GraceSeconds},
+		{"deadline", time.Duration(s.within), &schedule.DeadlineSeconds},
 	}
 	for _, d := range durations {
 		changed := flags.Changed(d.flag)
+
+		// A zero grace period is refused, because the API would read it as the default.
 		zeroGrace := changed && d.value == 0 && d.flag == "grace"
 		if d.value < 0 || zeroGrace {
 			return cli.Usagef("--%s %s: want more than 0", d.flag, d.value)
@@ -425,37 +432,41 @@ func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) 
 }
 
 // policies applies --misfire and --overlap. Their values use hyphens where the API uses underscores.
-func (s *schedulePut) policies(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
-	word := func(value string) string { return strings.ReplaceAll(strings.ToLower(value), "-", "_") }
+func (s *schedulePut) policies(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
+	apiName := func(value string) string { return strings.ReplaceAll(strings.ToLower(value), "-", "_") }
 
+	// --catch-up N implies --misfire catch-up.
 	if s.misfire == "" && flags.Changed("catch-up") {
 		s.misfire = "catch-up"
 	}
 
 	if s.misfire != "" {
-		number, ok := rowlockv1.Misfire_Policy_value[word(s.misfire)]
+		number, ok := rowlockv1.Misfire_Policy_value[apiName(s.misfire)]
 		if !ok {
 			return cli.Usagef("--misfire %q: want fire-once, skip or catch-up", s.misfire)
 		}
-		to.Misfire.Policy = rowlockv1.Misfire_Policy(number)
+		schedule.Misfire.Policy = rowlockv1.Misfire_Policy(number)
 	}
-	catchUp := to.GetMisfire().GetPolicy() == rowlockv1.Misfire_catch_up
+
+	// Under the catch-up policy, a stored limit stays unless --catch-up replaces it. Under any other
+	// policy, the assignment clears the stored limit: s.catchUp is either zero or refused below.
+	catchUp := schedule.GetMisfire().GetPolicy() == rowlockv1.Misfire_catch_up
 	if flags.Changed("catch-up") || !catchUp {
-		to.Misfire.CatchUpTicks = s.catchUp
+		schedule.Misfire.CatchUpTicks = s.catchUp
 	}
 
 	if s.overlap != "" {
-		number, ok := rowlockv1.Overlap_Policy_value[word(s.overlap)]
+		number, ok := rowlockv1.Overlap_Policy_value[apiName(s.overlap)]
 		if !ok {
 			return cli.Usagef(
 				"--overlap %q: want skip, allow, queue-one, replace-waiting, terminate or cancel",
 				s.overlap)
 		}
-		to.Overlap = rowlockv1.Overlap_Policy(number)
+		schedule.Overlap = rowlockv1.Overlap_Policy(number)
 	}
 
 	switch {
-	case catchUp && to.GetMisfire().GetCatchUpTicks() == 0:
+	case catchUp && schedule.GetMisfire().GetCatchUpTicks() == 0:
 		return cli.Usagef(
 			"--misfire catch-up requires --catch-up N, the maximum number of missed ticks to fire")
 	case !catchUp && s.catchUp > 0:
