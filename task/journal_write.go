@@ -8,9 +8,21 @@ import (
 // This file applies WriteJournal (journal_command.go), with which the holder of a lease adds
 // entries to its task's journal (journal.go).
 //
-// An entry is identified by its kind and name. A write that finds its entry returns it with the
-// code Existing, so a handler that runs again gets its earlier results, and a retried write adds
-// nothing. Only a checkpoint is overwritten.
+// An entry is identified by its kind and name. If a write finds such an entry, it returns that
+// entry with the code Existing. A handler that runs again therefore gets its earlier results, and a
+// retried write adds nothing. Only a checkpoint is overwritten; a write of a checkpoint is called a
+// save.
+//
+// Besides adding an entry, a write can act on other entries, which it lists by number:
+//
+//   - Confirming a failed entry records that the handler has acted on the failure, so that a retry
+//     of the task can no longer undo it.
+//   - Cancelling a pending entry ends it. Cancelling a signal entry that has received a message
+//     returns the message to its mailbox.
+//   - Forgetting an entry removes it, so that a loop can use the name again.
+//
+// A write with Interrupt set is an interruption: it asks for the task's graceful cancellation to be
+// delivered to the handler in place of a step.
 //
 // A refused write changes nothing, so createEntry has a fixed order: admitEntry makes the checks,
 // prepare confirms, cancels and removes other entries, addEntry appends the new one, and followUp
@@ -55,6 +67,8 @@ func (c *WriteJournal) apply(m *Machine) Result {
 
 		entry, code := m.write(slot, rec, write)
 		item.Code = code
+
+		// Record that the worker has been told of the message that this wait or race has received.
 		if entry != nil && (write.Kind == EntrySignal || write.Kind == EntryRace) {
 			m.journalOf(rec).noteTold(entry)
 		}
@@ -69,18 +83,24 @@ func (c *WriteJournal) apply(m *Machine) Result {
 	return result
 }
 
-// change is a write together with what it finds in the journal.
+// change is a write together with the existing entries that it affects.
 type change struct {
 	*JournalWrite
-	waits  []uint32 // sorted numbers of the entries that an interruption includes
-	forget []uint32 // sorted numbers of the entries to remove
+	// waits has the sorted numbers of the entries that are interrupted along with the step.
+	waits []uint32
+	// forget has the sorted numbers of the entries to remove: those that the write lists, and those
+	// that its new entry replaces.
+	forget []uint32
 
 	// These entries alias the journal, so they are valid only until it changes.
 	confirm []entry // the failures to confirm
 	old     entry   // the entry with the same kind and name, unless it is forgotten
 
-	position uint32 // the position that the new entry inherits from the old one, or 0
-	changes  bool   // the write adds an entry or changes its value
+	// position is the old entry's place in the order in which the handler reached the entries. The
+	// new entry inherits it. It is 0 if there is nothing to inherit.
+	position uint32
+	// changes is set by createEntry, unless the write saves a checkpoint's stored value again.
+	changes bool
 }
 
 // write applies one write of the lease holder, and returns its entry.
@@ -101,6 +121,8 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 
 	confirm, ok := journal.toConfirm(write.Confirm)
 	if !ok {
+		// An entry that the worker saw as failed is not a failure any more, because a repair has undone
+		// it.
 		return nil, JournalChanged
 	}
 	change.confirm = confirm
@@ -122,6 +144,7 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 		return m.createEntry(slot, rec, &change)
 
 	default:
+		// The entry exists: the handler is running again, or the write is a retry.
 		m.prepare(slot, rec, &change)
 		return m.reachAgain(slot, rec, write), Existing
 	}
@@ -132,14 +155,16 @@ func (c *change) onlyConfirmations() *change {
 	return &change{JournalWrite: &JournalWrite{}, confirm: c.confirm}
 }
 
-// overwritesCheckpoint reports whether the write replaces c.old, which must not be nil; see
-// JournalWrite.Revision.
+// overwritesCheckpoint reports whether the write replaces c.old, which must not be nil. A save with
+// a revision replaces only a checkpoint with a lower revision, which is the entry's ref. A save
+// with the revision 0 always replaces the checkpoint.
 func (c *change) overwritesCheckpoint() bool {
 	return c.Kind == EntryCheckpoint && (c.Revision == 0 || c.Revision > c.old.ref())
 }
 
-// findOld looks up the entry with the write's kind and name. An interruption replaces a failed step
-// that was going to run again.
+// findOld sets c.old to the entry with the write's kind and name, and c.position to the position
+// that a replacement inherits. It leaves c.old nil if there is no such entry, or if the write
+// removes it.
 func (c *change) findOld(journal journal) {
 	_, c.old = journal.named(c.Kind, c.Name)
 	if c.old == nil {
@@ -150,6 +175,8 @@ func (c *change) findOld(journal journal) {
 		c.position = c.old.position()
 	}
 
+	// An interruption replaces a failed step that was going to run again, either after a backoff or
+	// because a retry has reopened it. The sleep entry of the backoff is removed with the step.
 	if c.Interrupt && c.old.state() == EntryFailed {
 		if sleep := journal.backoffOf(c.Name); sleep != nil {
 			c.alsoForget(sleep, c.old)
@@ -171,9 +198,11 @@ func (c *change) alsoForget(entries ...entry) {
 	slices.Sort(c.forget)
 }
 
-// reachAgain returns the current state of an entry that a write found, and gives an early signal
-// its position.
+// reachAgain returns the current state of an existing entry that a write has named. A signal that
+// arrived before the handler asked for it has an entry without a position. Such an entry gets the
+// next position here, and counts as progress.
 func (m *Machine) reachAgain(slot slot, rec *record, write *JournalWrite) entry {
+	// Not every deadline has a timer, so the entry may be overdue and still pending.
 	m.expireEntries(slot, rec)
 
 	journal := m.journalOf(rec)
@@ -189,7 +218,8 @@ func (m *Machine) reachAgain(slot slot, rec *record, write *JournalWrite) entry 
 
 // createEntry applies a write that adds or overwrites an entry.
 func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Code) {
-	// endsIteration must be set before the old entry is added to change.forget.
+	// A checkpoint that forgets other entries ends an iteration of a loop. This must be determined
+	// before the overwritten checkpoint is added to change.forget.
 	endsIteration := change.Kind == EntryCheckpoint && len(change.forget) > 0
 	repeated := change.repeatsSave()
 
@@ -201,6 +231,7 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 		change.alsoForget(change.old)
 	}
 
+	// This is the last point at which the write can be refused.
 	child, code := m.admitEntry(rec, change)
 	if code != OK {
 		return nil, code
@@ -208,6 +239,8 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 
 	m.prepare(slot, rec, change)
 	if change.changes {
+		// A worker that does not list its confirmations may have based this write on a child's failure
+		// that was undone during its lease. That failure must then stand after all.
 		if !change.ConfirmsFailures {
 			m.settleUndone(rec, true /* restore */)
 		}
@@ -216,6 +249,9 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 
 	journal, offset := m.addEntry(rec, change.JournalWrite, revision, child)
 	entry := journal.at(offset)
+
+	// A new entry or a save marks how far the handler has got. An entry that replaces another one
+	// then takes that one's position.
 	if change.position == 0 || change.Kind == EntryCheckpoint {
 		journal.reach(entry)
 	}
@@ -223,6 +259,8 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 		entry.setPosition(change.position)
 	}
 
+	// Notify the observers of events, the session, and any bulk retry that uses this task as a canary
+	// to decide whether to continue.
 	if change.Kind == EntryCheckpoint {
 		m.emitCheckpoint(rec)
 	}
@@ -233,6 +271,7 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 		m.failCanary(rec, canaryStepFailed)
 	}
 
+	// Saving an unchanged value is not progress, and has no further consequences.
 	if !change.changes {
 		return entry, OK
 	}
@@ -245,7 +284,7 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 }
 
 // countEntry updates a task's counts of attempts and failures for an entry that is new or has a new
-// value. endsIteration means that it is a checkpoint that forgets other entries.
+// value. endsIteration means that the entry is a checkpoint that forgets other entries.
 func (m *Machine) countEntry(
 	slot slot, rec *record, change *change, entry entry, endsIteration bool,
 ) {
@@ -264,15 +303,18 @@ func (m *Machine) countEntry(
 	}
 }
 
-// repeatsSave reports whether the write is a save that gets no further than the stored one. Its
-// value may still differ, as a status with a timestamp does in every run.
+// repeatsSave reports whether the write is a repeated save: one that forgets nothing, and whose
+// number within the handler's run is no higher than that of the stored save. The handler has then
+// got no further than in an earlier run. Comparing the values would not show this, because a value
+// such as a status with a timestamp differs in every run.
 func (c *change) repeatsSave() bool {
 	return c.old != nil && len(c.Forget) == 0 &&
 		c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
 }
 
-// noteChange must precede each change of the journal by the lease holder. repeated means that the
-// change is a repeated save.
+// noteChange records whether all of the current lease's changes to the journal are repeated saves,
+// which madeProgress does not count. repeated says whether the coming change is one. noteChange
+// must precede each change by the lease holder, because it examines the journal as it was before.
 func (m *Machine) noteChange(rec *record, repeated bool) {
 	if m.level < levelRepeatedSaves {
 		return
@@ -286,7 +328,8 @@ func (m *Machine) noteChange(rec *record, repeated bool) {
 	}
 }
 
-// admitEntry checks that a new entry fits, and spawns its child.
+// admitEntry checks that a new entry is valid and within the journal's limits. For a child entry,
+// it also enqueues the child task and returns the result of that.
 func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code) {
 	journal := m.journalOf(rec)
 	size := entryHeader + len(change.Name) + extensionSize(len(change.extension(journal)))
@@ -319,14 +362,21 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 func (m *Machine) followUp(slot slot, rec *record, change *change, offset int) entry {
 	moved := false // whether the entry's offset may have changed
 	switch {
+	// Entries are interrupted along with the step.
 	case len(change.waits) > 0:
 		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.waits))
 		moved = true
+
+		// Only the step is interrupted.
 	case change.Interrupt:
 		m.noteDelivery(rec)
+
+		// One of the candidates may already have won the new race.
 	case change.Kind == EntryRace:
 		m.expireEntries(slot, rec)
 		moved = true
+
+		// A message may already be in the mailbox that the new entry waits on.
 	case change.Kind == EntrySignal && m.level >= LevelStepRules:
 		moved = m.match(slot, rec, first(change.Mailbox, change.Name))
 	}
@@ -386,7 +436,8 @@ func (w *JournalWrite) validRules() bool {
 		w.Attempt <= MaxStepAttempt
 }
 
-// extension returns the extension of the entry that w adds to a journal.
+// extension returns the extension of the entry that w adds to a journal, or nil. An extension is
+// data that only some entries need besides their name and value, such as a race's candidates.
 func (w *JournalWrite) extension(journal journal) []byte {
 	switch {
 	case w.Kind == EntryRace:
@@ -403,8 +454,9 @@ func (w *JournalWrite) extension(journal journal) []byte {
 	return nil
 }
 
-// errorStart returns the extension of a step whose error has a detail: as much of the text as would
-// be inline, and at least one byte.
+// errorStart returns the extension of a failed step whose error has a detail. The extension is the
+// start of the error text: as many bytes as this journal would store inside an entry for a value,
+// and at least one.
 func (j journal) errorStart(text []byte) []byte {
 	if len(j) >= maxInlineJournal {
 		return text[:1]
@@ -418,8 +470,9 @@ func contains(sorted []uint32, number uint32) bool {
 	return found
 }
 
-// usageAfter returns the usage of a journal after a write has removed entries. A message is not
-// removed, even with the entry that holds it if that is also cancelled.
+// usageAfter returns how much of its limits a journal uses once the write has removed entries.
+// Messages stay in the journal. A signal entry that is both cancelled and forgotten returns its
+// message to the mailbox, so that entry is not counted as freed either.
 func (m *Machine) usageAfter(journal journal, change *change) journalUsage {
 	usage := journal.usage()
 	if len(change.forget) == 0 {
@@ -441,7 +494,8 @@ func (c *change) removes(e entry) bool {
 	return contains(c.forget, e.number()) && e.kind() != EntryMessage
 }
 
-// addEntry appends the entry of an admitted write, and returns the journal and the entry's offset.
+// addEntry appends the entry of a write that admitEntry has accepted, and returns the journal and
+// the entry's offset.
 func (m *Machine) addEntry(
 	rec *record, write *JournalWrite, revision uint64, child Item,
 ) (journal, int) {
@@ -449,10 +503,14 @@ func (m *Machine) addEntry(
 	state := EntryDone
 	value := write.Value
 	mark := unmarked
+
+	// The meaning of ref depends on the kind: it holds facts about a step's failure, a checkpoint's
+	// revision, the deadline of a sleep or wait, a child's ID, or whether a race keeps its losers.
 	var ref uint64
 
 	switch write.Kind {
 	case EntryStep:
+		// The worker reports only a duration. The step cannot have started before the lease did.
 		started = max(m.now-write.Duration, m.tasks.extra(rec).started)
 		if write.Failed {
 			state = EntryFailed
@@ -475,6 +533,8 @@ func (m *Machine) addEntry(
 		if hasDuration {
 			ref = uint64(after(m.now, write.Duration))
 		}
+
+		// A sleep that is already over is done at once. A signal entry waits even without a deadline.
 		if hasDuration || write.Until > m.now || write.Kind == EntrySignal {
 			state = EntryPending
 		}
@@ -503,13 +563,15 @@ func (m *Machine) addEntry(
 			entry[entryFlags] |= entryReopened
 		}
 	} else if write.Until != 0 {
+		// Record that the sleep ends at a given time, and not after a duration.
 		journal.at(offset).setMark(markAbsolute)
 	}
 	return journal, offset
 }
 
-// prepare confirms, cancels and removes entries for an admitted write. Unknown numbers are ignored,
-// because the write may be a retry.
+// prepare makes a write's changes to existing entries: it confirms, cancels and then removes them.
+// The write must no longer be refused. Unknown entry numbers are ignored, because the write may be
+// a retry whose first try has removed those entries.
 func (m *Machine) prepare(slot slot, rec *record, change *change) {
 	m.touch(slot, rec)
 	for _, e := range change.confirm {
@@ -521,6 +583,9 @@ func (m *Machine) prepare(slot slot, rec *record, change *change) {
 	if change.old != nil {
 		overwritten = change.old.number()
 	}
+
+	// A checkpoint with a new value shows that the handler is advancing, so the entries that follow
+	// count as progress again.
 	if change.Kind == EntryCheckpoint && change.changes {
 		m.setRepeats(slot, rec, false /* repeats */)
 	}
@@ -529,6 +594,8 @@ func (m *Machine) prepare(slot slot, rec *record, change *change) {
 		return
 	}
 
+	// Entries are cancelled before they are removed, so that their children are cancelled and their
+	// messages are collected. The messages then return to their mailboxes.
 	returns := m.cancelEntries(slot, rec, change)
 	forgot := false // whether an entry other than the overwritten one was removed
 	if len(change.forget) > 0 {
@@ -542,9 +609,13 @@ func (m *Machine) prepare(slot slot, rec *record, change *change) {
 	}
 	returns.deliver(slot)
 
+	// Steps that reuse the forgotten names need new idempotency keys.
 	if forgot && change.forgetsPrefix() {
 		m.nextIteration(rec, change.ForgetPrefix)
 	}
+
+	// The checkpoint has forgotten entries but kept its value. The handler may thus repeat the same
+	// work, so the entries that follow must not count as progress.
 	if forgot && change.Kind == EntryCheckpoint && !change.changes {
 		m.setRepeats(slot, rec, true /* repeats */)
 	}
@@ -558,7 +629,9 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 	}
 
 	cancel := slices.Sorted(slices.Values(change.Cancel))
-	if m.level >= LevelStepRules { // an entry that has reached its deadline may have won a race
+	// A candidate whose deadline has passed may have won its race, so races are decided before any
+	// candidate is cancelled.
+	if m.level >= LevelStepRules {
 		m.decideRaces(slot, rec)
 	}
 	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
@@ -569,6 +642,8 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 		return EntryCancelled, ""
 	})
 
+	// Take back the messages that the listed signal entries have received. Taking one can resize the
+	// journal, so this loop cannot use journal.all.
 	journal := m.journalOf(rec)
 	returns := m.newReturns(rec)
 	if m.level < LevelStepRules {
@@ -620,6 +695,8 @@ func (m *Machine) madeProgress(rec *record) bool {
 		return false
 	}
 
+	// The current lease has changed the journal if it is the recorded writer, or if the last write is
+	// later than its start. Writes with ConfirmsFailures record no writer.
 	changed := journal.time(journalWriterStart) == started ||
 		m.level >= LevelStepRules && written > started
 	return changed && !m.stepStateOf(rec).onlyRepeatedSaves

@@ -2,12 +2,18 @@ package task
 
 import "strconv"
 
-// A lease is lost if it ends with neither an outcome nor a release, and no worker death is counted
-// for it: its session expires before the start is reported, or its worker stops listing it. The
-// task may have crashed that worker, or may never have started, so it uses no attempt. The count of
-// lost leases bounds such repeats. It restarts when an attempt ends normally or records progress.
+// A lease is lost if it ends without an outcome or a release from its worker, and no worker death
+// is counted for it. This happens if the session expires before the worker reports that the task
+// has started, or if the worker stops listing the lease among those that it holds.
+//
+// The task may never have started, so a lost lease does not use one of its attempts. But the task
+// may also have crashed the worker, and could then be leased forever. Each task therefore counts
+// its lost leases, and is quarantined as a dead letter when the count reaches MaxLostLeases. The
+// count restarts when an attempt ends normally or records progress in its journal.
 
-// isolateAfterLost is the count from which a task is isolated; see isolation.go.
+// isolateAfterLost is the number of lost leases from which a task is isolated: no session holds it
+// together with another task that has lost a lease or had a worker death. This helps to tell which
+// task crashes workers; see isolation.go.
 const isolateAfterLost = 2
 
 // MaxLostLeases returns the count of lost leases at which a task with the given limit on worker
@@ -23,6 +29,8 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 		return
 	}
 
+	// Read the worker's name while the task still belongs to the session. The attempt may have acted
+	// on failed steps without recording that work, so those failures become final.
 	worker := m.sessions.all[rec.owner].worker
 	m.leave(slot, rec)
 	m.confirmStepFailures(slot, rec)
@@ -38,6 +46,7 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 		return
 	}
 
+	// The task has lost too many leases. Record why, and quarantine it.
 	extra := m.tasks.extend(rec)
 	text := strconv.Itoa(int(cold.lostLeases)) + " leases ended without an outcome"
 	cold.addError(AttemptError{
@@ -52,7 +61,8 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 	m.quarantine(slot, rec, worker)
 }
 
-// clearLostLeases restarts the count. The task must not be in a list; see leave.
+// clearLostLeases resets a task's count of lost leases. The count affects which list of pending
+// tasks the task belongs in, so the caller must first have removed it from its list with leave.
 func (m *Machine) clearLostLeases(rec *record) {
 	if m.level < LevelLostLeases || rec.cold == 0 {
 		return
