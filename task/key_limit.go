@@ -2,9 +2,9 @@ package task
 
 import "strings"
 
-// A queue's KeyMaxRunning and KeyRate apply to each of its named fair keys. This file lets a single
-// key override them, for example to give one customer a higher rate. limitFairKey enforces
-// whichever limits apply.
+// A queue's KeyMaxRunning and KeyRate apply to each of its fair keys other than the empty one. This
+// file lets a single key override them with its own limits, for example to give one customer a
+// higher rate. Such a key is called a limited key. limitFairKey enforces whichever limits apply.
 //
 // Invariant: fairKey.own is nil or has a nonzero limit, and queue.limitedKeys has exactly the keys
 // for which it is not nil.
@@ -28,8 +28,9 @@ type KeyChange struct {
 type SetKeyLimits struct {
 	Queue string
 	Keys  []KeyChange
-	// Team is the team that the leader charges for the limits; see Machine.AdmitsControls. It is
-	// not written to the log.
+	// Team identifies the callers on whose behalf the limits are set. Before it proposes the command,
+	// the leader checks that this team may use the memory; see Machine.AdmitsControls. Team is not
+	// written to the log.
 	Team Team
 }
 
@@ -111,7 +112,9 @@ func (q *queue) changeKeyLimits(m *Machine, change *KeyChange) {
 	limits := change.apply(key.ownLimits())
 	q.setOwnLimits(m, key, limits)
 
-	// A key whose rate has risen must not keep waiting at its old rate.
+	// The key's token bucket says how long the key must wait at its old rate. After a change from one
+	// task per hour to one per second, that could still be an hour, so the wait is capped at that of
+	// an empty bucket at the new rate.
 	if m.forgivesDebt(oldRate, key.rate(q)) {
 		key.limit.clamp(key.rate(q), m.now)
 	}
@@ -144,7 +147,9 @@ func (q *queue) setOwnLimits(m *Machine, key *fairKey, limits KeyLimits) {
 		delta = -1
 	}
 
-	if !key.held { // a held key counts as controlled with or without limits
+	// fairKeys.controlled counts the keys that have a hold or their own limits. A key with a hold is
+	// counted already.
+	if !key.held {
 		m.fairKeys.controlled += delta
 	}
 	q.countControl(m, delta*limitedKeyFootprint(name))

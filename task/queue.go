@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// A queue is created on first use, and gets a number that is never reused. It is removed by
-// DeleteQueue, or evicted if it is idle when a new queue would exceed the limit on queues. Its
-// number then refers to the tombstone.
+// A queue is created on first use, and gets a number that is never reused. DeleteQueue removes a
+// queue. The machine also evicts an idle queue, which is one without tasks, history or settings,
+// when a new queue would exceed the limit on queues. The number of a removed queue then refers to
+// the tombstone, an empty placeholder that all removed queues share.
 //
 // This file has the commands that configure, purge and delete queues. The settings are in
 // queue_settings.go, the read API in queue_view.go, and the encoding in record.go.
@@ -19,9 +20,10 @@ type queue struct {
 	name     string
 	mode     QueueMode
 	settings QueueSettings
-	quotas   []*Quota // that match its name, by pattern
+	quotas   []*Quota // the quotas whose patterns match the queue's name, sorted by pattern
 
-	// live counts the tasks in memory by state. None and the finished states are meaningless.
+	// live counts the queue's live tasks by state. The elements for None, Completed and Cancelled are
+	// meaningless.
 	live [stateCount]uint64
 
 	// Totals since the queue was created.
@@ -32,46 +34,54 @@ type queue struct {
 	deadLettered uint64
 	failures     uint64
 
-	bytes uint64 // payload bytes that count toward the quota
+	bytes uint64 // payload bytes of the live tasks other than dead letters
 
-	// Its part of the ready tree, and the state of dispatch.
+	// The queue's part of the tree of pending tasks (ready_tree.go), and the state of dispatch. A
+	// stage groups the tasks that the same workers may lease. A class groups those of a stage's tasks
+	// that have the same kind, priority and risk of crashing a worker.
 	stages     []*stage // stages[0] has the tasks that any worker may lease
 	stageOf    map[stageKey]*stage
-	classes    []uint32         // all classes, open or not
+	classes    []uint32         // all classes, including those with no task that may be leased
 	emptyKey   uint32           // number of the fairKey for tasks without a key
-	keysBySize [keySizes]uint32 // heads of its lists of fair keys, or 0; see fairKey.size
+	keysBySize [keySizes]uint32 // heads of the lists that group fair keys by size, or 0
 	active     int              // fair keys with pending tasks
 	turns      int64            // last turn assigned to a fair key
-	clock      fairClock        // see fair_time.go
+	clock      fairClock        // shares the workers' time among fair keys; see fair_time.go
 	limiter                     // enforces settings.Rate
-	limited    bool             // throttled by settings.Rate
+	limited    bool             // whether settings.Rate is throttling the queue
 
+	// Controls are the holds, key limits and circuit breakers that keep tasks from starting.
 	holds          sortedSet[HoldTarget, *hold]
-	held           bool // a hold covers the whole queue
-	heldKinds      int
+	held           bool                        // a hold covers the whole queue
+	heldKinds      int                         // kinds that have a hold
 	heldTasks      int                         // pending tasks whose fair key or kind is held
 	limitedKeys    sortedSet[string, *fairKey] // keys with their own limits
-	controlBytes   int                         // footprint of the holds, key limits and breakers
+	controlBytes   int                         // estimated memory of the controls
 	runningWithKey int                         // running tasks that have a fair key
 
-	history     history
-	recent      []Finished // tasks finished since the last Freeze
-	purgeMark   ID         // a purge deletes waiting tasks below this ID; 0 if none is in progress
-	purgeCursor ID         // last task that the purge visited
+	history history
+	recent  []Finished // tasks finished since the last Freeze
 
-	keysUntil Time // end of the latest unique window; from levelIdleQueueEviction on
+	// A purge deletes the queue's waiting tasks over several Ticks.
+	purgeMark   ID // the purge deletes tasks below this ID; 0 if no purge is in progress
+	purgeCursor ID // the last task that the purge has examined
 
-	timings   *timings // nil until a task is leased
-	unreached unreachedIndex
+	// keysUntil is when the last of the queue's unique windows ends, which are the periods in which a
+	// unique key stays taken. The queue is not evicted before then. keysUntil is maintained from
+	// levelIdleQueueEviction on.
+	keysUntil Time
+
+	timings   *timings       // nil until a task is leased
+	unreached unreachedIndex // tasks whose leases have not reached a handler
 	running   runningIndex
 	streak    failureStreak
 	breakers  queueBreakers
 
-	waiting      waiters // refused callbacks that wait for space
+	waiting      waiters // batch callbacks that the queue has refused, and that wait for space
 	mayHaveSpace bool    // the queue is in batches.queuesWithSpace
 
-	announced bool // already in this entry's Effects.Ready
-	dirty     bool // already in the dirty set
+	announced bool // the queue is in Effects.Ready of the log entry that is being applied
+	dirty     bool // the queue is marked for the next checkpoint
 }
 
 // queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue
@@ -113,7 +123,8 @@ func (m *Machine) addQueue(queue *queue) {
 	m.meter.noteSettings(queue)
 }
 
-// touchQueue marks a queue for saving. Any change may have made it idle; see isIdle.
+// touchQueue marks a queue for the next checkpoint. Any change may have made the queue idle, so
+// touchQueue also adds it to Machine.idle, the set of candidates for eviction.
 func (m *Machine) touchQueue(queue *queue) {
 	m.idle.add(queue.number)
 	if !queue.dirty {
@@ -148,7 +159,8 @@ func (c *SetQueue) level() uint32 {
 }
 
 func (c *SetQueue) apply(m *Machine) Result {
-	// Released versions apply the settings of LevelFeatures at any level.
+	// Released versions apply the settings of LevelFeatures at any level. A log entry must have the
+	// same result on every version, so only later settings are refused here.
 	if need := c.level(); need > LevelFeatures && m.level < need {
 		return Result{Code: Invalid}
 	}
@@ -169,6 +181,7 @@ func (c *SetQueue) apply(m *Machine) Result {
 		m.breakers.changeMode(m, queue, c.Settings.Breaker)
 	}
 
+	// The counters across queues are updated by subtracting the old settings and adding the new ones.
 	before := queue.settings
 	m.countSettings(queue, -1)
 	for _, field := range settingsFields {
@@ -179,7 +192,8 @@ func (c *SetQueue) apply(m *Machine) Result {
 	m.countSettings(queue, +1)
 	m.touchQueue(queue)
 
-	// The new settings also apply to the queue's existing history and tasks.
+	// The new settings also apply to what the queue already has: its history, the callbacks that wait
+	// for space, its dead letters, and the dispatch of its pending tasks.
 	m.rearmRetention(queue)
 	m.retain(queue)
 	m.recheckWaiters(queue)
@@ -223,7 +237,8 @@ func (*PurgeQueue) creates() creation { return creation{} }
 func (*PurgeQueue) needs(*needWalk)   {}
 func (*PurgeQueue) defersChanges()    {}
 
-// apply marks the currently waiting tasks for deletion by the following Ticks.
+// apply starts a purge, or restarts the one in progress. It deletes nothing itself: the following
+// Ticks delete the tasks that are waiting at this point. Items[0].Other is their number.
 func (c *PurgeQueue) apply(m *Machine) Result {
 	queue, ok := m.queueNames[c.Queue]
 	if !ok {
@@ -293,6 +308,9 @@ func (m *Machine) scanForPurge(queue *queue) (targets []slot, finished bool) {
 
 		scansLeft--
 		queue.purgeCursor = rec.id
+
+		// A task can have entered the queue after the purge began and still have an old ID, for example
+		// if it was retried or moved. From levelAtomicSweeps, isPurged spares such a task.
 		waitsInQueue := m.queueOf(rec) == queue && waits(rec.state)
 		if waitsInQueue && (m.level < levelAtomicSweeps || m.isPurged(queue, rec)) {
 			targets = append(targets, slot)
@@ -308,7 +326,8 @@ func (m *Machine) scanForPurge(queue *queue) (targets []slot, finished bool) {
 // cannot refer to another queue.
 const maxQueueNumbers = 4 << 20
 
-// tombstoneWatermark is the history watermark of a deleted queue. It is above every sequence.
+// tombstoneWatermark is the oldest history sequence that a deleted queue keeps. It is above every
+// real sequence, so all of the queue's history counts as expired.
 const tombstoneWatermark = 1 << 62
 
 // newTombstone returns the immutable placeholder for all deleted queues.
@@ -372,6 +391,7 @@ func (m *Machine) countSettings(queue *queue, change int) {
 
 // dropQueue removes an unused queue and its history.
 func (m *Machine) dropQueue(queue *queue) {
+	// Drop the records of other kinds that belong to the queue, and then its fair keys.
 	for i := range m.records {
 		if drop := m.records[i].dropQueue; drop != nil {
 			drop(m, queue)
@@ -384,6 +404,7 @@ func (m *Machine) dropQueue(queue *queue) {
 		m.dropFairKey(key)
 	}
 
+	// Remove the queue from the counters, indexes and quotas, and leave the tombstone under its number.
 	m.countSettings(queue, -1)
 	m.touchQueue(queue)
 	delete(m.queueNames, queue.name)
@@ -392,6 +413,7 @@ func (m *Machine) dropQueue(queue *queue) {
 	addUse(queue.quotas, queue.exactUse().Negated())
 	m.setTombstone(queue.number)
 
+	// The next checkpoint deletes the queue's history from disk.
 	trim := HistoryTrim{Queue: queue.number, Before: tombstoneWatermark}
 	m.dirty.deletedQueues = append(m.dirty.deletedQueues, trim)
 }
@@ -402,7 +424,8 @@ func (m *Machine) setTombstone(number uint32) {
 	m.tombstoneHash += hashOf(uint64(number), m.tombstone.append(nil))
 }
 
-// canAddQueues predicts the result of evictForQueues without changing anything.
+// canAddQueues reports whether n more queues could be created, if idle queues other than the spared
+// ones were evicted. It predicts the result of evictForQueues without changing anything.
 func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	excess := len(m.queueNames) + n - m.bounds.queues
 	if m.level >= levelIdleQueueEviction {
@@ -446,8 +469,8 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	for number := m.idle.next(m.idle, 1); number != 0; number = m.idle.next(m.idle, number+1) {
 		queue := m.queues[number]
-		// A queue with an open unique window stays in the set, because nothing touches a queue when a
-		// window ends.
+		// A queue with an open unique window cannot be evicted yet. It must stay in m.idle, because
+		// nothing would add it again when the window ends.
 		if queue != m.tombstone && queue.keysUntil > m.now {
 			continue
 		}

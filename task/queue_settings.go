@@ -10,8 +10,9 @@ import (
 // This file has a queue's settings, their encoding, and the checks of MaxTasks and MaxBytes.
 //
 // SetQueue and the record of a queue encode the settings in the same way. The first eight fields
-// have fixed positions (append), and the later ones are tagged (appendTags; see tail.go). Besides
-// its field in QueueSettings, each setting has a SettingsField bit and a row in settingsFields.
+// have fixed positions (append). Each later one follows a tag byte, and is omitted if it is not set
+// (appendTags; see tail.go). Besides its field in QueueSettings, each setting has a SettingsField
+// bit and a row in settingsFields.
 
 // QueueSettings holds a queue's defaults and limits. A zero field selects the built-in default.
 type QueueSettings struct {
@@ -20,16 +21,18 @@ type QueueSettings struct {
 	Timeout         Duration
 	TTL             Duration
 	Backoff         Backoff
-	RetentionAge    Duration
-	RetentionBytes  uint64
-	RetentionTasks  uint64
+
+	// The history keeps finished tasks until it exceeds one of these limits on age, size and count.
+	RetentionAge   Duration
+	RetentionBytes uint64
+	RetentionTasks uint64
 
 	MaxRunning    uint32      // maximum running tasks in the queue
 	Rate          Rate        // limit on task starts in the queue
 	KeyMaxRunning uint32      // maximum running tasks per fair key
 	KeyRate       Rate        // limit on task starts per fair key
-	FairWeights   []KeyWeight // sorted by key; others have weight 1
-	PriorityAging Duration    // wait that equals one priority level; 0 means strict priorities
+	FairWeights   []KeyWeight // sorted by key; a key that is not listed has the weight 1
+	PriorityAging Duration    // waiting time that is worth one priority level; 0 means strict priorities
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
 	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes.
@@ -48,7 +51,7 @@ type QueueSettings struct {
 	// journal_history.go.
 	KeepStepValues bool
 
-	// Fairness says what the queue's fair keys share.
+	// Fairness says whether the queue's fair keys share the task starts or the workers' time.
 	Fairness Fairness
 
 	// BegunFirst puts work that has begun before the other tasks of its priority and fair key; see
@@ -64,9 +67,10 @@ type Fairness uint8
 
 // The kinds of fairness.
 const (
-	// FairnessTurns shares the starts.
+	// FairnessTurns shares the task starts: the fair keys take turns.
 	FairnessTurns Fairness = iota
-	// FairnessTime shares the workers' time, unless the queue has a rate; see fair_time.go.
+	// FairnessTime shares the time that workers spend on the queue's tasks. It does not apply to a
+	// queue with a rate limit; see fair_time.go.
 	FairnessTime
 )
 
@@ -105,9 +109,10 @@ const (
 	FieldBegunFirst
 	FieldBreaker
 
-	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects
-	// dispatch. The difference of two bits has all the bits from the lower one up to, but excluding,
-	// the higher one.
+	// fieldsLevel3 has the fields from FieldMaxRunning to FieldDeadLetterQueue, which require
+	// LevelFeatures. fieldsLimits has those from FieldMaxRunning to FieldStickyWait, which affect
+	// dispatch. Subtracting one bit from a higher one gives a mask of the bits from the lower one up
+	// to, but excluding, the higher one.
 	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
 	fieldsLimits = FieldMaxTasks - FieldMaxRunning
 )
@@ -135,7 +140,7 @@ const (
 	defaultMaxWorkerDeaths = 3
 	defaultBackoffInitial  = 1 * second
 	defaultBackoffMaximum  = 3600 * second
-	defaultBackoffFactor   = 2000
+	defaultBackoffFactor   = 2000 // in thousandths
 	defaultRetentionAge    = 24 * 3600 * second
 	defaultRetentionBytes  = 1 << 30
 	defaultStickyWait      = 5 * second
@@ -228,7 +233,8 @@ func (s *QueueSettings) read(r *reader) {
 }
 
 // Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk
-// formats.
+// formats. The settings share this sequence with the other fields of a queue's record, which
+// queue.appendTags encodes.
 const (
 	tagMaxRunning = iota + 1
 	tagRate
@@ -398,8 +404,9 @@ func cloneWeights(list []KeyWeight) []KeyWeight {
 	return list
 }
 
-// quotaStates are the states that count toward a queue's quota. Dead letters are excluded, because
-// they remain until an operator acts and would block new tasks until then.
+// quotaStates are the states that count toward a queue's quota. In this file, "quota" means the
+// queue's own MaxTasks and MaxBytes, not a Quota that spans queues. Dead letters are excluded,
+// because they remain until an operator acts and would block new tasks until then.
 var quotaStates = states(Scheduled, Blocked, Pending, Running)
 
 func countsForQuota(state State) bool { return quotaStates&(1<<state) != 0 }
@@ -423,7 +430,8 @@ func (q *queue) quotaTasks() uint64 {
 	return q.live[Scheduled] + q.live[Blocked] + q.live[Pending] + q.live[Running]
 }
 
-// admits reports whether a new task fits in the quota once replaced, which may be nil, is removed.
+// admits reports whether a new task with a payload of the given size fits in the quota. replaced is
+// a task that the new one replaces, and whose share is therefore free, or nil.
 func (q *queue) admits(payload int, replaced *record) bool {
 	if q.settings.MaxTasks == 0 && q.settings.MaxBytes == 0 {
 		return true

@@ -18,8 +18,8 @@ type Queue struct {
 	DeadLettered uint64
 	Failures     uint64 // failed attempts
 
-	// OldestAt is the earliest enqueue time among the first pending tasks of the lanes that are not
-	// held, or 0.
+	// OldestAt is the enqueue time of the oldest pending task that is first in its lane, or 0. A lane
+	// is a list of similar pending tasks in dispatch order. Tasks under a hold are ignored.
 	OldestAt Time
 
 	Held         uint64 // pending tasks that are held
@@ -29,11 +29,12 @@ type Queue struct {
 	Bytes        uint64 // payload bytes of the live tasks, excluding dead letters
 }
 
-// HistoryRange describes the extent of a queue's history.
+// HistoryRange describes the extent of a queue's history. Each task that finishes in the queue gets
+// the next sequence number.
 type HistoryRange struct {
 	First uint64 // the oldest sequence that is kept: the watermark
 	Next  uint64 // the sequence that the next finished task gets
-	Bytes uint64
+	Bytes uint64 // the size of the history
 }
 
 // Queue returns a queue by its name.
@@ -118,7 +119,7 @@ func (m *Machine) queueView(queue *queue) Queue {
 	return view
 }
 
-// maxLanesSeen limits how many lanes oldest and runnable examine.
+// maxLanesSeen limits how many lanes oldest and runnable examine, which bounds their cost.
 const maxLanesSeen = 65_536
 
 // oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no
@@ -163,12 +164,14 @@ func (m *Machine) pendingSince(rec *record) Time {
 	return first(m.tasks.extra(rec).ready, rec.enqueued)
 }
 
+// oldestPending returns the task whose enqueue time is the queue's OldestAt, or nil.
 func (m *Machine) oldestPending(queue *queue) *record {
 	return m.earliestPending(queue, func(rec *record) Time { return rec.enqueued })
 }
 
-// earliestPending compares the first tasks of a queue's lanes, and returns the one for which at is
-// lowest, or nil. A tie goes to the lowest ID. It skips held tasks.
+// earliestPending returns the pending task for which the function at returns the earliest time, or
+// nil. It examines only the first task of each lane, and skips held tasks. A tie goes to the lowest
+// ID.
 func (m *Machine) earliestPending(queue *queue, at func(*record) Time) (oldest *record) {
 	everyNode := func(*node) bool { return true }
 	m.eachUnheldLane(queue, everyNode, func(lane *node) {
@@ -196,6 +199,7 @@ func (m *Machine) Pace(name string) (pace Pace) {
 		return pace
 	}
 
+	// The history counts finished tasks in blocks. Add up the blocks that began within paceSpan.
 	blocks := queue.history.blocks
 	for i := len(blocks) - 1; i >= 0 && m.now-blocks[i].start <= paceSpan; i-- {
 		pace.Tasks += blocks[i].count

@@ -3,29 +3,35 @@ package task
 import "iter"
 
 // The leader enforces most limits of quotas (quota.go) before it proposes a command. This file
-// estimates what a command would add to them. QuotaNeeds calls the command's needs method with a
-// needWalk, whose methods yield a QuotaNeed for each part of the command, such as each of its
-// tasks. The leader then admits the need, or refuses that part or the whole command.
+// estimates what a command would add to the use of the quotas. The estimate for one part of a
+// command, such as one of its tasks, is called a need.
+//
+// QuotaNeeds calls the command's needs method with a needWalk, whose methods yield a QuotaNeed for
+// each part. The leader then admits the need, or refuses that part or the whole command. A record
+// is charged to a quota if it counts toward that quota's use.
 
-// NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a
-// limit, so that the work can finish.
+// NeedKind says what a need is for. The leader refuses new work at a quota's limit, but admits some
+// needs of work in progress beyond the limit, so that the work can finish.
 type NeedKind uint8
 
 // The kinds.
 const (
 	// NeedNew is for new tasks and other new records.
 	NeedNew NeedKind = iota
-	// NeedTick is for a schedule's tick; see ScheduleTick.OverQuota.
+	// NeedTick is for the tasks of a schedule's tick. Refusing it postpones or skips the tick; see
+	// ScheduleTick.OverQuota.
 	NeedTick
 	// NeedSignal is for a signal or message that its task does not wait for yet, for the result of
 	// CompleteStep, and for a hold, which is often needed when a backlog has filled the quota.
 	NeedSignal
 	// NeedChild is for the child of a task.
 	NeedChild
-	// NeedSession is for a worker session, without which a full quota cannot be drained.
+	// NeedSession is for a worker session. Without a worker, the tasks that fill a quota could never
+	// finish.
 	NeedSession
-	// NeedFollowUp is for a task or batch that a running task adds. It is yielded even without
-	// quotas, because it may share a request that must wait.
+	// NeedFollowUp is for a task or batch that a running task adds. It is yielded even if no quota
+	// applies to it. A client sends the follow-ups of several handlers in one request, so the leader
+	// must know every task that is delayed if a quota makes that request wait.
 	NeedFollowUp
 )
 
@@ -33,27 +39,28 @@ const (
 // call that yields it.
 type QuotaNeed struct {
 	Kind   NeedKind
-	Quotas []*Quota
+	Quotas []*Quota // the quotas that the part is charged to
 	Adds   QuotaUse // an estimate; Queues is not set
-	Tasks  uint64   // toward the rate
+	Tasks  uint64   // how many tasks count toward the quotas' rate limits
 
 	// NewQueue is the name of a queue that would be created, or "".
 	NewQueue string
 	// Parent is the task that adds a child or follow-up.
 	Parent ID
 
-	task     *NewTask
-	replaces ID
-	separate bool // task can be refused without the rest of the command
-	tick     *ScheduleTick
+	task     *NewTask      // the task that the part enqueues, or nil
+	replaces ID            // the existing task that the command replaces with task, or 0
+	separate bool          // whether task can be refused without the rest of the command
+	tick     *ScheduleTick // the tick that the part fires, or nil
 
 	// templates are the parts of the command that become tasks, other than task. Some may be nil.
 	templates []*NewTask
 }
 
-// refusedQueue is the queue of the placeholder that the leader proposes for a task that a quota
-// refuses. Apply refuses the placeholder, so the command has a result for each task, and a retry
-// gets the same results. No real queue has this name.
+// refusedQueue marks a placeholder for a task that a quota has refused. The leader does not remove
+// such a task from its command, but replaces it with an empty task in this queue. No real queue has
+// this name, so Apply refuses the placeholder. The command thus still has a result for each task,
+// and a retry gets the same results.
 const refusedQueue = "*"
 
 // Refuse changes the command so that it refuses only this part. It returns false if the command can
@@ -82,15 +89,16 @@ func (t *NewTask) Refusal() error {
 	return t.refusal
 }
 
-// Follow makes t a follow-up for the quotas, as long as the lease is held. The mark stays on the
-// leader, and does not affect Apply.
+// Follow marks t as a follow-up of the task that runs under the lease. Quotas treat t as one only
+// while that lease is held. The mark is not written to the log, and does not affect Apply.
 func (t *NewTask) Follow(lease LeaseRef) { t.follows = lease }
 
 // Follow is like NewTask.Follow.
 func (c *CreateBatch) Follow(lease LeaseRef) { c.follows = lease }
 
-// KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or
-// it replaces a task that is no smaller.
+// KeyDecides reports whether a new task can be admitted although a limit is exceeded, because it
+// would add nothing to that limit. This is so if its unique key is taken and it will not be
+// enqueued, or if it replaces a task that uses at least as much of the limit.
 func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 	task := need.task
 	if task == nil || need.NewQueue != "" {
@@ -147,8 +155,8 @@ func (m *Machine) AwaitsChild(id ID) bool {
 }
 
 // QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run,
-// finish or remove work have no needs. Steps have none either, because they have run before they
-// are recorded. The leader paces them instead.
+// finish or remove work have no needs. Recording a step has none either, because the step has
+// already run. The leader instead makes tasks wait before they start further steps.
 func (m *Machine) QuotaNeeds(cmd Command, visit func(*QuotaNeed)) {
 	cmd.needs(&needWalk{m: m, visit: visit})
 }
@@ -158,11 +166,11 @@ type needWalk struct {
 	m     *Machine
 	visit func(*QuotaNeed)
 
-	// These describe the previous task, because the tasks of a command are usually alike.
-	queue    string
-	quotas   []*Quota
-	shape    [4]string
-	newQueue string
+	// The tasks of a command are usually alike, so newTask caches what it found for the previous one.
+	queue    string    // the name of that task's queue
+	quotas   []*Quota  // the quotas of that queue
+	shape    [4]string // that task's kind, fair key, singleton key and sticky key
+	newQueue string    // the queue's name if the queue does not exist yet, and otherwise ""
 
 	current QuotaNeed // the need that visit is called with
 }
@@ -208,7 +216,8 @@ func (w *needWalk) newTask(task *NewTask) QuotaNeed {
 		w.newQueue = queueNeed.NewQueue
 	}
 
-	// The right to add tasks to a batch is sufficient to make them follow-ups.
+	// A running task that adds a task to its own batch has identified itself by its lease, so the new
+	// task is a follow-up even without a call of Follow.
 	lease := task.follows
 	batch := w.m.batches.byID[task.Batch]
 	if batch != nil && w.m.addsToBatch(task.AddedBy, batch) {
@@ -250,7 +259,7 @@ func (w *needWalk) noteShape(task *NewTask) (memory int) {
 	return memory
 }
 
-// use estimates the charge of a new task.
+// use estimates how much memory and payload a new task adds to its quotas.
 func (t *NewTask) use() QuotaUse {
 	memory := taskFootprint + chargeFootprint
 	if t.UniqueKey != "" {
@@ -280,7 +289,7 @@ func labelsSize(labels []Label) (size int) {
 }
 
 // imported yields the need of importing a task. A dead letter is charged to the queue in which it
-// died; see measureTask.
+// died, so that moving it to a shared dead letter queue does not evade a quota.
 func (w *needWalk) imported(imported *ImportedTask) {
 	task := imported.NewTask
 	if imported.State == DeadLetter {
@@ -305,8 +314,9 @@ func (w *needWalk) child(write *JournalWrite) {
 	}
 }
 
-// signal yields the need of a signal: that of the task that it starts if it has no recipient, or
-// otherwise that of its journal entry.
+// signal yields the need of a signal. If the signal has no recipient and starts a task, the need
+// covers that task and the signal. Otherwise it covers the entry in the recipient's journal. A
+// signal that its recipient is waiting for has no need.
 func (w *needWalk) signal(cmd *Signal) {
 	m := w.m
 	adds := QuotaUse{
@@ -359,6 +369,8 @@ func (w *needWalk) tick(tick *ScheduleTick) {
 			w.yield(need)
 		}
 	}
+
+	// Creating the tasks may create their queues, each of which is a need of its own.
 	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(schedule.id)}) {
 		yield(w.ofQueue(name))
 	}
@@ -388,9 +400,10 @@ func (m *Machine) quotasOfSchedule(schedule *schedule) []*Quota {
 	return nil
 }
 
-// change yields the needs of moving, editing or retrying a live task. A task that enters a quota
-// counts as a new one. Within a quota, only a larger payload needs space, and only the retry of a
-// dead letter counts toward the rate.
+// change yields the needs of moving, editing or retrying a live task. For a quota that covers the
+// task's new queue but not its current one, the task counts as a new task. For a quota that covers
+// both, only a larger payload needs space, and only the retry of a dead letter counts toward the
+// rate.
 func (w *needWalk) change(cmd *Correct) {
 	slot := w.m.index.get(cmd.ID)
 	if slot == 0 {
@@ -441,8 +454,9 @@ func (w *needWalk) settings(cmd *SetQueue) {
 	}
 }
 
-// schedule yields the needs of creating or updating a schedule. A quota that already has the
-// schedule is charged only for its growth.
+// schedule yields the needs of creating or updating a schedule. A quota to which the schedule is
+// already charged needs space only for the growth of the definition. Any other quota needs space
+// for the whole schedule.
 func (w *needWalk) schedule(cmd *PutSchedule) {
 	updated := Schedule{Template: cmd.Template, Group: cmd.Group}
 	quotas := w.m.quotasOfAll(updated.Queues())
