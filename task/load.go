@@ -13,26 +13,32 @@ import (
 // loader rebuilds them. Those that depend on the order of the tasks, or on several records, are
 // built last.
 //
-// An ordinary loader refuses an inconsistent state. One from NewRepairer (repair.go) drops or
-// corrects what it can, and reports its changes.
+// A loader from NewLoader returns an error for an inconsistent state. A loader from NewRepairer
+// (repair.go) instead drops or corrects what it can, and reports its changes.
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // Loader builds a machine from the records of a state file.
 type Loader struct {
 	m    *Machine
-	meta bool // the meta record has been loaded
-	last ID   // the last task that was loaded
+	meta bool // whether the meta record, which has the feature level and counters, is loaded
+	last ID   // the ID of the last task that was loaded
 
-	// Tasks arrive by ID, so Machine sorts these before it links them.
+	// Tasks arrive by ID, but their lists have another order. The pending and running tasks are
+	// therefore collected here, and Loader.Machine sorts and links them.
 	pending []orderedSlot
 	running []orderedSlot
 
+	// values describes the separately stored values of journal entries, until each is matched with
+	// the entry that refers to it.
 	values []loadedValue
-	repair *repair // if nil, inconsistent records are errors
+
+	// repair collects the corrections. If it is nil, an inconsistent record is an error.
+	repair *repair
 }
 
-// orderedSlot is a loaded task that has yet to be linked into its lane or its session's leases.
+// orderedSlot is a loaded task that has yet to be linked into a list: a pending task into its lane,
+// which is a list in dispatch order, or a running task into its session's leases.
 type orderedSlot struct {
 	order   int64 // record.order of a pending task, or the token of a running task
 	slot    slot
@@ -67,6 +73,7 @@ func (l *Loader) Record(kind Kind, key, value []byte) error {
 	return nil
 }
 
+// record passes a record to the load function of its kind. Live tasks must go through Task.
 func (l *Loader) record(kind Kind, key, value []byte) error {
 	if kind == liveTasks || kind >= kindEnd {
 		return errCorrupt
@@ -83,6 +90,7 @@ type LoadedTask struct {
 	Record     []byte
 	PayloadLen int
 
+	// Decode sets these fields.
 	stored storedTask
 	hash   uint64
 	err    error
@@ -128,6 +136,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	}
 	l.last = loaded.ID
 
+	// Store the task, and resolve the references in its rarely used (cold) fields, if it has any.
 	slot, rec := l.allocTask(loaded)
 	var unreachedSince Time
 	if rec.cold != 0 {
@@ -142,6 +151,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 		changed = changed || repaired
 	}
 
+	// Rebuild the indexes and the queue's counts, which are not stored.
 	queue := m.queueOf(rec)
 	m.index.put(loaded.ID, slot)
 	queue.live[rec.state]++
@@ -149,6 +159,8 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	queue.unreached.set(slot, unreachedSince)
 	queue.countBytes(rec, None, rec.state)
 
+	// Add the task to the state hash. A task that a repair has changed differs from its stored
+	// record, so the repair must know of it.
 	rec.hash = loaded.hash
 	m.hashSum += rec.hash
 	if changed {
@@ -170,7 +182,9 @@ func (l *Loader) checkTask(loaded *LoadedTask) error {
 		return errCorrupt
 	}
 
-	// A missing origin queue proves corruption only if no queue has ever been deleted.
+	// A task's origin is the queue from which it was moved as a dead letter. That queue may have been
+	// deleted since, so its absence proves corruption only if no queue has ever been deleted, in
+	// which case tombstoneHash is 0.
 	_, originExists := m.queueNames[stored.origin]
 	if stored.origin != "" && !originExists && m.tombstoneHash == 0 {
 		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
@@ -178,7 +192,8 @@ func (l *Loader) checkTask(loaded *LoadedTask) error {
 	return nil
 }
 
-// allocTask copies a decoded task into the slab. It does not add the task to any index.
+// allocTask copies a decoded task into a new slot of the task table. It does not add the task to
+// any index.
 func (l *Loader) allocTask(loaded *LoadedTask) (slot, *record) {
 	m := l.m
 	stored := &loaded.stored
@@ -208,6 +223,8 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 		return false, errCorrupt
 	}
 
+	// Count the task in its workflow. If the workflow is missing or does not include the task, a
+	// repair keeps the task without a workflow.
 	enrolled := m.enroll(rec, cold)
 	if !enrolled {
 		if l.repair == nil {
@@ -221,7 +238,8 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 		changed = true
 	}
 
-	// flagBatch requires the batch to be the first cold field.
+	// The batch of a task with flagBatch is read from the start of its encoded cold fields, so a
+	// record that has the batch elsewhere is corrupt.
 	if cold.batch != 0 {
 		if stored.cold[0] != coldBatch {
 			return false, errCorrupt
@@ -229,6 +247,8 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 		rec.flags |= flagBatch
 	}
 
+	// Set the alarm of a graceful cancellation, if there is one, and match the journal's entries with
+	// their stored values.
 	m.armCancellation(rec.id, cold.stepState().cancel)
 	lostValues, err := l.linkValues(rec)
 	if err != nil {
@@ -236,6 +256,7 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 	}
 	changed = changed || lostValues
 
+	// The task may refer to a failure streak. A repair clears a reference to an unknown one.
 	knownStreak := m.loadStreakRef(cold.streak)
 	if !knownStreak {
 		if l.repair == nil {
@@ -252,6 +273,9 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 // enter adds a loaded task to the indexes that its state requires.
 func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
 	m := l.m
+
+	// Take the keys that the task held when it was saved: its unique key, the unique key under which
+	// a dead letter still receives messages, and its singleton key.
 	if rec.flags&flagUnique != 0 {
 		cold := m.coldOf(rec)
 		key := makeUniqueKey(stored.queue, cold.uniqueKey)
@@ -285,6 +309,8 @@ func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
 	case Blocked:
 		cold := m.coldOf(rec)
 		m.await(rec.id, cold.waits)
+
+		// A failure task can also wait for space in a full queue.
 		if cold.awaitedQueue() != "" {
 			m.roomWaiters.add(cold.awaitedQueue(), rec.id)
 		}
@@ -301,6 +327,7 @@ func (l *Loader) Machine() (*Machine, error) {
 		return nil, fmt.Errorf("the counters record is missing: %w", errCorrupt)
 	}
 
+	// Link the records that refer to each other. A repair corrects the links before they are checked.
 	l.linkInOrder()
 	if err := errors.Join(l.linkBatches(), l.dropUnusedValues()); err != nil {
 		return nil, err
@@ -312,8 +339,11 @@ func (l *Loader) Machine() (*Machine, error) {
 		return nil, err
 	}
 
+	// Rebuild the state that is derived from the complete set of records: the order of each session's
+	// sticky keys, the throttled queues and fair keys, the batch callbacks that wait for a queue, and
+	// the indexes of schedules.
 	m.sortSticky()
-	m.documents.loaded = m.lastToken
+	m.documents.loaded = m.lastToken // no loaded document has a higher revision
 	m.resumeLimits()
 	m.loading = false
 	m.resumeWaiters()
@@ -324,11 +354,14 @@ func (l *Loader) Machine() (*Machine, error) {
 		return nil, err
 	}
 
-	// Loading has marked records as changed, although they equal those in the state file.
+	// Loading has marked records as changed, although they equal those in the state file. The marks
+	// are cleared before a repair marks the records that it has really changed.
 	m.dirty.records = newRecordSet()
 	if l.repair != nil {
 		l.repair.finish(m)
 	}
+
+	// Build the quotas from their documents, and then measure how much of them the records use.
 	m.resumeQuotas()
 	m.settleMeter()
 	return m, nil
@@ -350,7 +383,8 @@ func (l *Loader) linkInOrder() {
 		m.sessions.link(&m.tasks, running.slot, rec)
 		m.queueOf(rec).running.add(&m.tasks, running.slot)
 		m.occupy(rec)
-		m.fairKeyOf(m.queueOf(rec), m.keysOf(rec)) // BusiestKeys needs even the empty key
+		// Create the record of the task's fair key, even for the empty key, so that BusiestKeys finds it.
+		m.fairKeyOf(m.queueOf(rec), m.keysOf(rec))
 	}
 }
 

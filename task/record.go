@@ -17,21 +17,23 @@ import (
 const (
 	// recordVersion is the base version of all records.
 	recordVersion = 1
-	// leveledMeta is the version of the meta record from feature level 2 on. Such a record starts
-	// with the feature level, which determines whether the rest can be read.
+	// leveledMeta is the version of the meta record, which holds the machine's counters, from feature
+	// level 2 on. Such a record starts with the feature level, which determines whether the rest can
+	// be read.
 	leveledMeta = 2
-	// readyTask is the version of a task record that includes the time at which the task became
-	// ready.
+	// readyTask is the version of a task record that includes the ready time, at which the task last
+	// became pending.
 	readyTask = 2
-	// leasedTask is the version of a running task's record that includes that time, even if it is
-	// 0, and a beforeLease.
+	// leasedTask is the version of a running task's record that includes the ready time, even if it
+	// is 0, and a beforeLease: the fields that the lease overwrote, so that the lease can be undone.
 	leasedTask = 3
 )
 
 // maxTimeout is the longest attempt timeout, in milliseconds.
 const maxTimeout = (1<<63 - 1) / 1000
 
-// appendTask encodes a live task without its payload: the canonical form, equal on every member.
+// appendTask encodes a live task without its payload. The encoding is the same on every member, so
+// it also serves as input to the state hash.
 func (m *Machine) appendTask(b []byte, rec *record) []byte {
 	shape := m.tasks.shape(rec)
 	extra := m.tasks.extra(rec)
@@ -45,6 +47,8 @@ func (m *Machine) appendTask(b []byte, rec *record) []byte {
 		version = readyTask
 	}
 
+	// The last of these bytes has two parts. Its low bits say which keys the task holds. Its high
+	// bits have the basis, which says how the task's run time was specified, such as by a delay.
 	b = append(b,
 		version,
 		byte(rec.state),
@@ -69,7 +73,8 @@ func (m *Machine) appendTask(b []byte, rec *record) []byte {
 	b = appendInt(b, extra.started)
 	b = appendUint(b, extra.token)
 
-	// Only pending and running tasks have an order and a session.
+	// Only pending and running tasks have an order and a session. A pending task has a session only
+	// while it is reserved for the worker of its sticky key.
 	var order int64
 	var session uint64
 	switch rec.state {
@@ -116,10 +121,10 @@ type storedTask struct {
 	extra
 	shape
 	kindName string
-	session  uint64
-	before   beforeLease
-	cold     []byte
-	origin   string // copied from the cold fields
+	session  uint64      // the session that holds the lease, or for which the task is reserved
+	before   beforeLease // the fields that the current lease overwrote
+	cold     []byte      // the encoding of the rarely used fields
+	origin   string      // the task's origin queue, copied from the cold fields
 }
 
 // readTask decodes the output of appendTask. The result aliases b.
@@ -134,12 +139,16 @@ func readTask(b []byte) (storedTask, error) {
 	stored.state = State(r.byteMax(byte(stateCount - 1)))
 	stored.reason = Reason(r.byteMax(byte(reasonCount - 1)))
 	stored.priority = r.byteMax(priorities - 1)
+
+	// This byte has the bits for the held keys and, above them, the basis of the run time.
 	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisBackoff)<<basisShift)
 	stored.basis = runBasis(held >> basisShift)
 	if held&holdsUnique != 0 {
 		stored.flags |= flagUnique
 	}
 
+	// The encoder chooses the lowest version that fits, so a record that does not need the fields of
+	// its version is corrupt.
 	if version == readyTask {
 		stored.ready = r.int()
 		if stored.ready == 0 {
@@ -189,7 +198,8 @@ func readTask(b []byte) (storedTask, error) {
 	return stored, r.done()
 }
 
-// deriveFrom sets the flags and fields that repeat facts from the cold fields.
+// deriveFrom sets the flags and fields that summarize the cold fields. They are not stored. In
+// memory, they let the machine examine a task without decoding its cold fields.
 func (t *storedTask) deriveFrom(cold *cold) {
 	if cold.tick.schedule != "" {
 		t.flags |= flagScheduled
@@ -398,6 +408,8 @@ func (m *Machine) appendMeta(b []byte) []byte {
 	b = appendUint(b, m.lastProducer)
 	b = appendUint(b, m.requests.first)
 
+	// The work that later Ticks continue: the purges of queues, and the cascades, which notify the
+	// dependents of a task that has ended.
 	b = appendUint(b, uint64(len(m.purges)))
 	for _, queue := range m.purges {
 		b = appendUint(b, uint64(queue))
@@ -542,17 +554,18 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 	return queue, r.done()
 }
 
+// Versions of a session's record after recordVersion.
 const (
 	// drainingSession is the record version of a draining session.
 	drainingSession = 2
 	// patternSession is the record version of a session with queue patterns or per-queue limits.
 	// The record ends with those fields and the draining flag.
 	patternSession = 3
-	// termsSession is the record version of a session that is local or has its own TTL. It
-	// continues the record of a patternSession.
+	// termsSession is the record version of a session that is local, has its own TTL, or lists leases
+	// that have started. The record has the fields of a patternSession, followed by those three.
 	termsSession = 4
-	// renewerSession is the record version of a session with a recorded renewer. It continues the
-	// record of a termsSession.
+	// renewerSession is the record version of a session with a recorded renewer. The record has the
+	// fields of a termsSession, followed by the renewer.
 	renewerSession = 5
 )
 
@@ -743,8 +756,9 @@ func (e *uniqueEntry) append(b []byte) []byte {
 	return appendInt(b, e.until)
 }
 
-// readUnique decodes the record of a unique window. Keys are hashed, so while quotas exist the
-// record ends with the name of its queue.
+// readUnique decodes the record of a unique window, the period in which a unique key stays taken.
+// The record's key is a hash that does not reveal the queue, but quotas must know which queue to
+// charge. While quotas exist, the record therefore ends with the name of the queue.
 func readUnique(b []byte) (entry uniqueEntry, queue string, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
@@ -754,7 +768,7 @@ func readUnique(b []byte) (entry uniqueEntry, queue string, err error) {
 		holder: ID(r.uint()),
 		until:  r.int(),
 	}
-	queue = r.owner()
+	queue = r.owner() // an optional last string, encoded like a request's owner
 	return entry, queue, r.done()
 }
 
@@ -800,7 +814,8 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	return task, nil
 }
 
-// setTimes copies extra.at to the field that it represents in the given state.
+// setTimes copies the stored time extra.at to the field that it represents. Its meaning depends on
+// the task's state.
 func (t *Task) setTimes(state State, at Time) {
 	switch state {
 	case Scheduled, Blocked:

@@ -12,8 +12,9 @@ import (
 // A restore replaces a cluster's state with that of a backup:
 //
 //  1. PrepareRestore changes the backup's state, so that it begins a new Timeline and is suspended.
-//  2. In an online restore, every member receives the resulting state file, and InstallImage makes
-//     them switch to it. The cluster keeps its own tokens and audit log (Kept).
+//  2. In an online restore, every member receives the resulting state file, called the image, and
+//     InstallImage makes them switch to it. The cluster keeps its own access tokens and audit log
+//     (Kept). A new cluster also takes over, or adopts, those of the backup (Adopts).
 //  3. ResumeCluster ends the Suspension.
 //
 // A log entry names the timeline in which it was proposed, so an entry from before the restore is
@@ -26,10 +27,10 @@ type Timeline struct {
 	ID     uint64 // 0 for the first timeline; later ones are greater
 	Parent uint64 // timeline that it forked from
 
-	// Index is the last entry that it inherits from the parent, and Time is the state time after that
-	// entry.
+	// Index is the last log entry that this timeline inherits from its parent.
 	Index uint64
-	Time  Time
+	// Time is the state time after the entry at Index.
+	Time Time
 }
 
 // Timeline returns the current timeline.
@@ -49,15 +50,16 @@ type Restoration struct {
 	// LevelFeatures.
 	Level uint32
 
-	// Counters are the minimum counters of the restored state, derived from the state that it
-	// replaces, if any.
+	// Counters are lower bounds for the IDs and fencing tokens that the restored state issues. They
+	// are derived from the state that it replaces, if there is one.
 	Counters Counters
 
 	Why string // reason for the suspension; at most 1 KiB
 }
 
-// timelineImports is the shift that gives each timeline its own range of import counts, so that an
-// import prepared in another timeline is stale.
+// timelineImports gives each timeline its own range of import counts: a restore sets the count to
+// the timeline's ID, shifted left by this many bits. An import that was prepared in another
+// timeline then has a count that does not match, and is stale.
 const timelineImports = 32
 
 // PrepareRestore starts a new timeline from the state of a backup. It is not a command: it changes
@@ -77,18 +79,25 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 		return err
 	}
 
+	// The timeline records the backup's state time, so it is set before that time is raised.
 	m.timeline = Timeline{
 		ID:     max(params.Timeline, m.timeline.ID+1),
 		Parent: m.timeline.ID,
 		Index:  params.Index,
 		Time:   m.now,
 	}
+
+	// Advance to the current time, and recheck the rate limits that are due by then, as applying a
+	// log entry would. m.jump is 0 if the time of the last clock jump is unknown.
 	m.now = max(m.now, params.Now)
 	m.jump = 0
 	m.stepWakes()
 	raise := RaiseFeatureLevel{Level: level}
 	raise.apply(m)
 
+	// Clients may still hold IDs, fencing tokens, prepared imports, producers and sessions from
+	// before the restore. Advance the counters so that no value is issued twice, and drop the
+	// producers and sessions.
 	m.raiseCounters(params.Counters, params.Now)
 	m.imports.count = m.timeline.ID << timelineImports
 	m.dirty.markID(KindImport, 0)
@@ -101,6 +110,8 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 		m.endSession(session, nil /* started */)
 	}
 
+	// The progress of the log archive and the position of the event stream describe the old timeline,
+	// so both start again.
 	m.forgetArchived()
 	m.suspend(m.now, params.Why)
 	m.markRestore()
@@ -113,7 +124,8 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 
 // InstallImage replaces the state with a prepared state file, which every member must already have.
 // The replacement happens after the entry, so the changes of other commands in the entry are lost.
-// The machine itself changes nothing, and passes the command to its owner in Effects.
+// The machine itself changes nothing. It passes the command in Effects to its owner, the code that
+// calls Apply, which replaces the file.
 //
 // The code is WrongState if the state has already reached the timeline. It is WrongTerm if the term
 // has changed since the file was distributed, because another leader may have added members that
@@ -150,8 +162,9 @@ func (c *InstallImage) apply(m *Machine) Result {
 	return Result{}
 }
 
-// Kept returns this machine's records that an online restore preserves: access tokens, settings,
-// quotas and the audit log. Restoring old tokens could revive revoked ones or lock users out.
+// Kept returns this machine's records that an online restore carries over into the restored state:
+// access tokens, settings, quotas and the audit log. Restoring old tokens could revive revoked ones
+// or lock users out.
 func (m *Machine) Kept() []Record {
 	var kept []Record
 	for key, document := range m.documents.byKey {
@@ -166,12 +179,13 @@ func (m *Machine) Kept() []Record {
 	}
 	slices.SortFunc(kept, compareRecords)
 
+	// The audit log has two parts: its reserve (audit_reserve.go), and its current records.
 	kept = m.audit.appendKept(kept, true /* all */)
 	return m.audit.appendFrom(kept, 0)
 }
 
-// IsKept reports whether a restore removes a record from the backup, because only the cluster's own
-// records of that type are valid.
+// IsKept reports whether a record is an access token, a setting or part of the audit log. For
+// those, an online restore keeps the cluster's own records, and so removes the backup's.
 func IsKept(kind Kind, key []byte) bool {
 	if kind != KindDocument || len(key) == 0 {
 		return kind == KindAudit
@@ -324,10 +338,12 @@ var (
 	ErrMissedRestore = errors.New("the state predates a restore that the log has already passed")
 )
 
-// checkTimeline refuses an entry from a timeline other than the state's. A proposer's state
-// includes only committed entries, so the restore that began an entry's timeline always precedes
-// the entry in the log. A member that has applied the log is therefore never in an earlier
-// timeline.
+// checkTimeline refuses an entry from a timeline other than the state's.
+//
+// An entry from an earlier timeline was proposed before a restore, and gets ErrRestored. An entry
+// from a later timeline should not occur: a proposer's state includes only committed entries, so
+// the restore that began the entry's timeline precedes the entry in the log. Such an entry shows
+// that this member has missed the restore, and gets ErrMissedRestore.
 func (m *Machine) checkTimeline(header Header) error {
 	switch {
 	case header.Timeline == AnyTimeline || header.Timeline == m.timeline.ID:
@@ -339,8 +355,9 @@ func (m *Machine) checkTimeline(header Header) error {
 		ErrMissedRestore, header.Timeline, m.timeline.ID)
 }
 
-// Adoption identifies the last record in the audit log of a backup. The zero value means that
-// nothing is adopted.
+// Adoption says that a cluster takes over the tokens, settings and audit log of a backup. It
+// identifies the last record in the backup's audit log, after which the cluster's own records are
+// appended. The zero value means that nothing is adopted.
 type Adoption struct {
 	Sequence uint64
 	Hash     [sha256.Size]byte
@@ -385,6 +402,7 @@ func (m *Machine) TokenRecords() int {
 func (m *Machine) KeptAfter(adoption Adoption) []Record {
 	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
 
+	// Each audit record includes the hash of the one before it, so renumbering changes every record.
 	sequence := adoption.Sequence
 	previousHash := adoption.Hash
 	for _, record := range m.Audit(0, len(m.audit.entries)) {
