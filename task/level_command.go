@@ -2,6 +2,10 @@ package task
 
 import "slices"
 
+// A feature level (level.go) says which features every member of a cluster supports. This file
+// computes the level that a new task or an outcome requires, from the options that it uses. The
+// commands that contain them take their own level from that.
+
 // LevelOf returns the lowest feature level at which a command may be proposed. Older versions would
 // reject the command or ignore some of its fields.
 func LevelOf(cmd Command) uint32 {

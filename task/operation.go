@@ -12,22 +12,27 @@ import (
 // each StepOperation lists the tasks that the leader has found, and operateOn checks that they are
 // still in the state in which they matched.
 //
-// The record of an ended operation stays for operationKept, so that its totals can be read, unless
-// more than maxEndedOperations have ended.
+// A bulk retry can begin with canary stages. Such a stage retries a few tasks, the canary tasks,
+// and the operation then waits to see how many of them fail again. To detect a new failure, the
+// operation stores each canary task's setbacks at the time of the retry: the sum of its failures
+// and worker deaths.
+//
+// The record of an ended operation stays for operationKept, so that its totals can be read. If more
+// than maxEndedOperations have ended, the oldest record is dropped early.
 
 // operations holds all bulk operations.
 type operations struct {
 	all        map[ID]*operation
-	unfinished int
-	newest     ID // last operation started; after loading, the newest one that is retained
-	hashes     hashSum
+	unfinished int     // how many operations have not ended
+	newest     ID      // last operation started; after loading, the newest one that is retained
+	hashes     hashSum // the operations' contribution to the state hash
 }
 
 // operation is the machine's record of a bulk operation.
 type operation struct {
 	Operation
 	hashPart
-	dirty bool
+	dirty bool // whether the operation is already marked for the next checkpoint
 }
 
 func newOperations() operations { return operations{all: map[ID]*operation{}} }
@@ -56,6 +61,7 @@ func (p *OperationPlan) check(level uint32) Code {
 		}
 	}
 
+	// CanaryFailures is in thousandths.
 	if len(p.States) == 0 || p.CanaryWait < 0 || p.CanaryFailures > 1000 {
 		return Invalid
 	}
@@ -92,7 +98,10 @@ func (c *StartOperation) apply(m *Machine) Result {
 		op.Stage = stageOne
 	}
 
-	// Cancellations and deletions of live tasks visit a task before its parents; see cursorBackwards.
+	// Cancellations and deletions of live tasks go from the newest task to the oldest, which visits a
+	// task before its parents. If a parent were removed first, the task could become a dead letter or
+	// start. The cursor begins at the operation's own ID, which is above that of every task that the
+	// operation may change.
 	if m.level >= levelOperationOrder && op.Action != OperationRetry && !op.Finished() {
 		op.Cursor = OperationCursor{A: uint64(op.ID), B: cursorBackwards}
 	}
@@ -118,6 +127,7 @@ func (*StepOperation) opcode() opcode    { return opStepOperation }
 func (*StepOperation) level() uint32     { return LevelFeatures }
 func (*StepOperation) creates() creation { return creation{} }
 
+// needs charges each task of a bulk retry to the quotas like the retry of a single task.
 func (c *StepOperation) needs(w *needWalk) {
 	if op := w.m.operations.all[c.ID]; op != nil && op.Action == OperationRetry {
 		for i := range c.Tasks {
@@ -126,6 +136,9 @@ func (c *StepOperation) needs(w *needWalk) {
 	}
 }
 
+// apply changes the listed tasks and advances the cursor. A step that does not start at the current
+// cursor is refused, so a repeated or outdated step changes nothing. While the operation waits for
+// its canary tasks, a step only evaluates them.
 func (c *StepOperation) apply(m *Machine) Result {
 	op := m.operations.all[c.ID]
 	switch {
@@ -157,6 +170,8 @@ func (c *StepOperation) apply(m *Machine) Result {
 	if op.Rate > 0 {
 		op.NextAt = after(m.now, int64(len(c.Tasks))*second/int64(op.Rate))
 	}
+
+	// The operation ends with its scan, or waits once the canary stage has all of its tasks.
 	switch limit := op.StageLimit(); {
 	case c.End:
 		m.endOperation(op, OperationDone)
@@ -169,6 +184,7 @@ func (c *StepOperation) apply(m *Machine) Result {
 
 // operate applies the operation to one task and counts the result.
 func (m *Machine) operate(op *operation, task *OperationTask) {
+	// With KeepDependencies, a dead letter whose parent has failed is counted but not retried.
 	if op.KeepDependencies && task.State == DeadLetter && m.hasFailedParent(task.ID) {
 		op.DependencyFailed++
 		return
@@ -231,9 +247,9 @@ func (m *Machine) operateOn(op *operation, task *OperationTask) Code {
 	return Invalid
 }
 
-// parentFailedAgain reports whether a dead letter requires the success of a parent that has died
-// since the bulk retry began. The operation retries parents first, so such a parent has failed
-// again.
+// parentFailedAgain reports whether a dead letter requires the success of a parent that became a
+// dead letter at or after since, the start of the bulk retry. The operation retries parents first,
+// so such a parent has been retried and has failed again.
 func (m *Machine) parentFailedAgain(rec *record, since Time) bool {
 	if rec.state != DeadLetter || m.level < levelOperationOrder {
 		return false
@@ -288,19 +304,21 @@ func (m *Machine) setbacks(rec *record) uint32 {
 	return uint32(extra.failures) + uint32(extra.deaths)
 }
 
-// These values replace the setbacks of a canary task with a journal. Its own setbacks cannot show
-// that it has failed again: they omit the failures of steps, and progress resets them.
+// For a task with a journal, comparing setbacks cannot show that it has failed again: setbacks omit
+// the failures of steps, and progress resets them. failCanary therefore records a failure by
+// overwriting the task's element of Operation.CanarySetbacks with one of these values. Both are
+// above any real count, and the worse failure has the higher value.
 const (
 	// canaryAttemptFailed means that the task or one of its steps has failed an attempt. Like any
-	// task, it still passes if it completes.
+	// canary task, the task still counts as a success if it has completed when it is evaluated.
 	canaryAttemptFailed = math.MaxUint32 - 1
 	// canaryStepFailed means that a step has failed its last attempt. The task has failed even if its
 	// handler compensates and completes.
 	canaryStepFailed = math.MaxUint32
 )
 
-// failCanary records a failure of a task with a journal in the operations whose canary it is. The
-// failure is canaryAttemptFailed or canaryStepFailed.
+// failCanary records a failure in every operation that has the task as a canary task. It does
+// nothing for a task without a journal. failure is canaryAttemptFailed or canaryStepFailed.
 func (m *Machine) failCanary(rec *record, failure uint32) {
 	if m.operations.unfinished == 0 || rec.flags&flagJournal == 0 || m.level < LevelStepRepairs {
 		return
@@ -317,8 +335,8 @@ func (m *Machine) failCanary(rec *record, failure uint32) {
 
 // canary counts the canary tasks whose result is known, and how many of them failed again. A task
 // failed again if it is a dead letter, is still live and has had another failure or worker death,
-// or has a step whose failure is final. Any other task counts as a success once it has left memory,
-// or sleeps beyond the canary wait.
+// or has a step whose failure is final. Any other task counts as a success once it is no longer
+// live, or if it sleeps until after the end of the canary wait.
 func (m *Machine) canary(op *Operation) (known, failed int) {
 	for i, id := range op.Canary {
 		slot := m.index.get(id)
@@ -334,8 +352,8 @@ func (m *Machine) canary(op *Operation) (known, failed int) {
 	return known, failed
 }
 
-// failedAgain reports whether a live canary task has failed since its retry, when it had the given
-// setbacks.
+// failedAgain reports whether a live canary task has failed since its retry. setbacks is the task's
+// element of Operation.CanarySetbacks.
 func (m *Machine) failedAgain(rec *record, setbacks uint32) bool {
 	return rec.state == DeadLetter || setbacks == canaryAttemptFailed || m.setbacks(rec) > setbacks
 }
@@ -477,10 +495,12 @@ func (m *Machine) NewestOperation() ID { return m.operations.newest }
 // them failed again.
 func (m *Machine) CanaryOf(op *Operation) (known, failed int) { return m.canary(op) }
 
-// taggedOperation is the version of an operation record that ends with a tail.
+// taggedOperation is the version of an operation record that ends with tagged optional fields
+// (tail.go).
 const taggedOperation = 2
 
-// tagDependencyFailed marks an operation with KeepDependencies. Its value is DependencyFailed.
+// tagDependencyFailed is present if the operation has KeepDependencies set. The tag is followed by
+// the counter Operation.DependencyFailed.
 const tagDependencyFailed = 1
 
 func (o *operation) appendTags(b []byte) []byte {

@@ -9,11 +9,13 @@ import (
 
 // A Request wraps a command with a request ID, which makes a retry safe. The machine records the
 // response to the first request with an ID, and replays it for a later one instead of applying the
-// command again. Responses are dropped oldest first, by age, by count or by eviction, and
+// command again. Responses are dropped oldest first: when they expire, when there are too many, or
+// when EvictFinished evicts them. A retry of a dropped request would be applied again, so
 // MayHaveForgotten tells a caller whether a retry is too late.
 //
-// A request ID can have an owner, so that different callers can use the same ID. A response without
-// an owner is shared. Producers (producer.go) are the other way to identify a request.
+// A request ID can have an owner, which identifies the caller, so that different callers can use
+// the same ID. The response to a request without an owner is called shared, because requests of any
+// owner can replay it. Producers (producer.go) are the other way to identify a request.
 
 const (
 	// requestTTL is how long the response to a request ID is kept.
@@ -24,23 +26,27 @@ const (
 	maxRequestExpiry = 65_536
 )
 
-// requestLog holds the responses to requests with a request ID, in order of arrival.
+// requestLog holds the responses to requests with a request ID, in order of arrival. Each response
+// has a sequence number, which is its key in the state file.
 type requestLog struct {
-	byID    map[string]uint64    // sequence by request key
+	byID    map[string]uint64    // the sequence of each response, by requestEntry.id
 	entries series[requestEntry] // in order of arrival
-	first   uint64               // the sequence of the first of entries
+	first   uint64               // the sequence of the oldest response
 	bytes   int                  // estimated memory of the entries
-	limit   int                  // maxRequests, except in tests
+	limit   int                  // the maximum number of entries: maxRequests, except in tests
 
-	saved   uint64   // lower sequences are in the state file or in a pending checkpoint
-	deleted []uint64 // dropped sequences that must be deleted from the state file
+	// saved is the lowest sequence that is neither in the state file nor in a checkpoint that is
+	// being written.
+	saved uint64
+	// deleted has the sequences of dropped responses that must still be deleted from the state file.
+	deleted []uint64
 
 	evictedUntil Time // time of the newest request that EvictFinished has dropped, or 0
 }
 
 // requestEntry is a recorded response.
 type requestEntry struct {
-	id    string // see Request.appendKey
+	id    string // the request ID and its owner, as encoded by Request.appendKey
 	at    Time
 	code  Code
 	items []byte // encoded by appendItems
@@ -74,8 +80,8 @@ func (l *requestLog) add(entry requestEntry) {
 	}
 }
 
-// MayHaveForgotten reports whether a request without a recorded response may nevertheless have been
-// applied at or after since.
+// MayHaveForgotten reports whether the machine may have applied a request at or after since, and
+// then dropped its response. It returns false if the response is still recorded.
 func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	log := &m.requests
 	if _, recorded := log.byID[id]; recorded {
@@ -85,9 +91,10 @@ func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 		return true
 	}
 
-	// Requests dropped for the count limit are older than all retained ones. Once a retained request
-	// expires by age, the log is no longer full. By then the TTL of those dropped requests has
-	// elapsed too, so the comparison with requestTTL covers them.
+	// The response may have expired, or have been dropped because the log was full. In the second
+	// case it is no newer than the oldest retained response. The log stops being full when a retained
+	// response expires, but by then the dropped ones would have expired too, so the comparison with
+	// requestTTL covers them.
 	if since < m.now-requestTTL {
 		return true
 	}
@@ -141,7 +148,7 @@ func (c *Request) apply(m *Machine) Result {
 
 	result := m.execute(c.Command)
 	if result.Code == ResolveAgain || m.level >= levelRetryRefusedRequest && result.isRefusal() {
-		return result // a retry is applied again
+		return result // the response is not recorded, so a retry is applied again
 	}
 	m.requests.add(requestEntry{
 		id:    c.key(),
@@ -197,7 +204,8 @@ const ownerMark = 0xff
 // building one does not allocate.
 const requestKeyBuffer = 256
 
-// appendKey appends the key under which the request's response is recorded.
+// appendKey appends the key of the request's response in requestLog.byID: the owner, if there is
+// one, and the request ID.
 func (c *Request) appendKey(b []byte) []byte {
 	if c.Owner != "" {
 		b = append(b, ownerMark)
@@ -273,8 +281,8 @@ func ownerLevel(owner string) uint32 {
 	return LevelRequestOwners
 }
 
-// appendOwner ends a command or record with its owner. Without an owner, the encoding is that of
-// earlier levels.
+// appendOwner appends an owner as the last field of a command or record. It appends nothing for an
+// empty owner, so that the encoding is then the same as before LevelRequestOwners.
 func appendOwner(b []byte, owner string) []byte {
 	if owner == "" {
 		return b
@@ -294,10 +302,13 @@ func (r *reader) owner() string {
 	return owner
 }
 
-// RequestBegun reports whether a command, or another part of the same enqueue request, has been
-// applied and is still remembered.
+// RequestBegun reports whether a command is a retry: the machine remembers having applied the
+// command, or another part of the same enqueue request. The leader uses this to exempt retries from
+// its limits, because a refusal would wrongly tell the client that nothing was applied.
 func (m *Machine) RequestBegun(cmd Command) bool {
-	if _, ok := cmd.(*AuditGroup); ok { // the result depends only on the commands of the group
+	// An AuditGroup counts as begun, so that only the other commands that are proposed with it
+	// determine whether the request is new.
+	if _, ok := cmd.(*AuditGroup); ok {
 		return true
 	}
 
@@ -307,6 +318,8 @@ func (m *Machine) RequestBegun(cmd Command) bool {
 		if producer == nil {
 			return false
 		}
+
+		// A sequence below the floor is an old one, whose response has been dropped.
 		return enqueue.Sequence < producer.floor || len(producer.responses[enqueue.Sequence]) > 0
 	}
 

@@ -1,18 +1,20 @@
 package task
 
 // Applying a log entry returns a Result for each command, which is the response to its proposer,
-// and the Effects of the whole entry, which the machine's owner must act on. The comment of each
-// command says what the fields of its Result mean.
+// and the Effects of the whole entry. The machine does no I/O, so its owner, the code that calls
+// Apply, must act on the effects. The comment of each command says what the fields of its Result
+// mean.
 
 // Result is a command's outcome.
 type Result struct {
-	Code   Code
-	Items  []Item
-	Leased []Leased
+	Code   Code     // the result of the command as a whole
+	Items  []Item   // the results of its parts, such as each task of an Enqueue
+	Leased []Leased // the tasks that a Lease hands out
 
 	// Written has the entry of each write of a WriteJournal.
 	Written []JournalEntry
-	// Notes has the rest of each write's result. It is nil below LevelStepRules.
+	// Notes has, for each write of a WriteJournal, what the worker must know about its task
+	// afterwards. It is nil below LevelStepRules.
 	Notes []WriteNotes
 
 	// Replayed means that this is the recorded response to an earlier command, and that nothing was
@@ -25,7 +27,7 @@ type Result struct {
 // Item is the outcome of one part of a command.
 type Item struct {
 	ID    ID
-	Other uint64
+	Other uint64 // depends on the command; for a Lease, it is the fencing token
 	Code  Code
 	State State
 }
@@ -38,8 +40,8 @@ type Leased struct {
 	Kind  string
 
 	Payload []byte
-	// Unread is the size of a payload that the machine's owner has left on disk until the task is
-	// sent.
+	// Unread is the size of the payload if the machine's owner has put off reading it from disk until
+	// the task is sent to its worker, and otherwise 0.
 	Unread int
 	// PayloadOnDisk means that Payload is nil, and must be read from the state file.
 	PayloadOnDisk bool
@@ -56,22 +58,24 @@ type Leased struct {
 	TraceContext string
 
 	Schedule    string // schedule that created it, if any
-	NominalTime Time   // of the schedule's tick
+	NominalTime Time   // the time of the schedule's tick, without jitter
 
 	Parents    []ParentOutcome // outcomes of its parents, with up to 256 KiB of results in total
-	Batch      ID
-	CallbackOf ID // the batch that enqueued it
-	Callback   CallbackKind
-	Failure    *FailedTask  // nil unless it is a failure task
-	Journal    *JournalPage // first page, or nil if the journal is empty
+	Batch      ID              // the batch that the task belongs to, or 0
+	CallbackOf ID              // the batch whose callback the task is, or 0
+	Callback   CallbackKind    // which of that batch's callbacks the task is
+	Failure    *FailedTask     // nil unless it is a failure task
+	Journal    *JournalPage    // first page, or nil if the journal is empty
 
-	FeatureLevel    uint32 // 0 below LevelStepRules
-	KeyPrefix       string // see Task.KeyPrefix
+	FeatureLevel    uint32 // the cluster's feature level, or 0 below LevelStepRules
+	KeyPrefix       string // the start of the idempotency keys of the task's steps
 	CancelRequested bool   // a graceful cancellation waits to be delivered
 
-	// StepPause is set by the leader if the task must not start steps, because memory is nearly full.
+	// StepPause is how long the task must wait before it starts a step. The leader sets it when
+	// memory is nearly full.
 	StepPause Duration
-	// MaxWorkerDeaths is 0 below levelOneDeath.
+	// MaxWorkerDeaths is the number of worker deaths at which the task is quarantined. It is 0 below
+	// levelOneDeath.
 	MaxWorkerDeaths uint8
 	// AttemptsLeft is how many attempts may still fail, including this one. It is 0 below
 	// levelAttemptsLeft.
@@ -79,9 +83,13 @@ type Leased struct {
 	// UnreachedFor is how long consecutive leases have not reached the handler; see Unreached.
 	UnreachedFor Duration
 
-	// From LevelRun, steps take their default attempts and backoff from these fields.
-	AttemptBaseline uint16  // see Task.AttemptBaseline
-	Backoff         Backoff // zero for the default; its delays must not be modified
+	// From LevelRun, steps take their default attempts and backoff from the following fields.
+
+	// AttemptBaseline is the number of attempts before the task last made progress. Those attempts do
+	// not count toward MaxAttempts.
+	AttemptBaseline uint16
+	// Backoff is the task's backoff, or zero for the default. Its delays must not be modified.
+	Backoff Backoff
 }
 
 // Revoked is a lease that ended without an outcome from its worker.
@@ -106,9 +114,14 @@ type RevokeReason uint8
 const (
 	// NotRevoked means that the worker reported the outcome.
 	NotRevoked RevokeReason = iota
+	// RevokedCancelled means that the task was cancelled.
 	RevokedCancelled
+	// RevokedTimeout means that the attempt exceeded its timeout.
 	RevokedTimeout
+	// RevokedReset means that a Reset command requeued the task.
 	RevokedReset
+	// RevokedUnlisted means that the leader took the lease back, for example because the worker did
+	// not list it among those that it holds.
 	RevokedUnlisted
 
 	revokeCount
