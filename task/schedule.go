@@ -7,9 +7,13 @@ import (
 	"strings"
 )
 
-// A schedule fires ticks, and each tick creates a task, a workflow or a batch. Of the future
-// ticks, only the next is stored. It has a nominal time, which the expression gives, and a due
-// time, which adds the jitter or a delay.
+// A schedule fires ticks, and each tick creates a task, a workflow or a batch. Of the future ticks,
+// only the next is stored. It has a nominal time, which the expression gives, and a due time, which
+// adds the jitter or a delay. A schedule's tick is unrelated to the command Tick, with which the
+// machine does its background work.
+//
+// The work that a tick creates is called a run. If earlier runs are unfinished, the overlap policy
+// can make a tick wait for them. That tick is the schedule's queued tick.
 //
 // This file has the record of a schedule, the table of all schedules, and the commands that put,
 // delete, pause and resume one. The commands are declared in schedule_command.go. schedule_fire.go
@@ -37,15 +41,18 @@ type schedule struct {
 	queued occurrence // tick that waits for earlier tasks; its nominal time is 0 if there is none
 	live   []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
 
-	// early has the ticks that were handled while the state time was ahead. They are skipped when
-	// their time comes again.
+	// early has the ticks that were handled while the state time was ahead of the real time, before
+	// it was set back. They are skipped when their time comes again.
 	early tickRanges
-	gaps  tickRanges // see schedule_delay.go
 
-	progress scheduleProgress
-	ledger   ledger
-	runs     runLog
-	notes    ScheduleNotes
+	// gaps has the periods in which the schedule was paused while a quota was delaying its ticks. The
+	// delayed ticks still fire later, but those within a gap must not; see schedule_delay.go.
+	gaps tickRanges
+
+	progress scheduleProgress // counts toward MaxRuns and MaxFailures, and says whether it has ended
+	ledger   ledger           // what became of the recent ticks
+	runs     runLog           // how the recent runs ended
+	notes    ScheduleNotes    // who paused the schedule or acknowledged its problems
 
 	// acknowledged has the runs that were being retried at the last acknowledgement, by ascending ID.
 	acknowledged []ID
@@ -53,7 +60,7 @@ type schedule struct {
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0
 	heapPosition   int    // position in schedules.due, from 1; 0 if absent
-	dirty          bool   // already in the dirty set
+	dirty          bool   // whether the state is marked for the next checkpoint
 }
 
 // schedules indexes all schedules by name and ID, and those with a next tick by due time.
@@ -63,9 +70,9 @@ type schedules struct {
 	sorted []*schedule // by name
 	due    indexed[*schedule, byDue]
 	wakes  []ID // schedules whose queued tick may fire at the next Tick, ascending
-	bytes  int  // of definitions
+	bytes  int  // total size of the definitions
 
-	ledgerBlocks int // of all schedules
+	ledgerBlocks int // blocks in the ledgers of all schedules
 	runs         int // recorded runs of all schedules
 
 	hashes hashSum
@@ -98,7 +105,7 @@ func (x *schedules) remove(schedule *schedule) {
 	x.hashes.drop(schedule)
 }
 
-// wake makes the next Tick check a schedule's queued tick.
+// wake makes the next Tick command check whether a schedule's queued tick can fire.
 func (x *schedules) wake(id ID) {
 	if i, found := slices.BinarySearch(x.wakes, id); !found {
 		x.wakes = slices.Insert(x.wakes, i, id)
@@ -120,8 +127,9 @@ func (m *Machine) heldByPause(schedule *schedule, tick occurrence) bool {
 	return schedule.paused && (tick.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
-// wakeStartable makes the next Tick check every queued tick that can fire. A member does the same
-// when it loads its state, so restarted members agree with the others.
+// wakeStartable wakes every schedule whose queued tick can fire. The list of woken schedules is not
+// stored. A member rebuilds it by this rule when it loads its state, so restarted members agree
+// with the others.
 func (m *Machine) wakeStartable() {
 	for _, schedule := range m.schedules.sorted {
 		if m.startable(schedule) {
@@ -133,7 +141,8 @@ func (m *Machine) wakeStartable() {
 // size estimates the memory of a schedule's definition.
 func (s *schedule) size() int { return len(s.template) + len(s.name) + len(s.spec.Expression) }
 
-// touchSchedule marks a schedule's state for saving and rehashing.
+// touchSchedule marks a schedule's state for saving and rehashing. The definition is a separate
+// record, which touchDefinition marks.
 func (m *Machine) touchSchedule(schedule *schedule) {
 	m.schedules.hashes.changed(schedule)
 	m.meter.noteItem(KindSchedule, uint64(schedule.id))
@@ -153,11 +162,14 @@ func (m *Machine) touchDefinition(schedule *schedule) {
 	m.dirty.markID(KindSchedule, uint64(schedule.id))
 	m.dirty.bytes += recordOverhead + schedule.size()
 	schedule.definitionHash = 0
-	m.meter.dropItem(itemKey{KindSchedule, uint64(schedule.id)}) // its queues may have changed
+	// The new template may name other queues, so the schedule's charge to the quotas is dropped and
+	// measured again.
+	m.meter.dropItem(itemKey{KindSchedule, uint64(schedule.id)})
 	m.touchSchedule(schedule)
 }
 
-// arm sets a schedule's next tick, or clears it if next is 0.
+// arm sets the nominal time and the due time of a schedule's next tick, and updates the heap of due
+// schedules. It clears the tick if next is 0.
 func (x *schedules) arm(schedule *schedule, next, due Time) {
 	schedule.next = next
 	schedule.due = max(due, next)
@@ -224,6 +236,7 @@ func (c *PutSchedule) apply(m *Machine) Result {
 	}
 	template := c.appendTemplate(nil)
 
+	// Check the limits on the number and total size of schedules before anything changes.
 	stored, exists := m.schedules.byName[c.Name]
 	oldSize := 0
 	if exists {
@@ -301,7 +314,12 @@ func (c *PutSchedule) redefine(schedule *schedule, existed bool, template []byte
 	return keepsTicks
 }
 
-// updateNextTick keeps, clears or replaces the next tick of a schedule that the command has redefined.
+// updateNextTick keeps, clears or replaces the next tick of a schedule that the command has
+// redefined. keepsTicks is the result of redefine.
+//
+// The old next tick may have passed its nominal time without having fired, because of jitter or a
+// late leader. So that this tick is not lost, resolveDueTick first fires it, or records in the
+// ledger why it did not fire.
 func (c *PutSchedule) updateNextTick(m *Machine, schedule *schedule, keepsTicks bool) {
 	switch {
 	case schedule.paused && keepsTicks:
@@ -357,6 +375,7 @@ func (c *DeleteSchedule) apply(m *Machine) Result {
 	m.schedules.ledgerBlocks -= len(stored.ledger.blocks)
 	m.schedules.runs -= len(stored.runs.ended)
 
+	// Marking a record that no longer exists makes the next checkpoint delete it.
 	m.dirty.markID(KindSchedule, uint64(stored.id))
 	m.dirty.markID(KindScheduleState, uint64(stored.id))
 	for i := range stored.ledger.blocks {
@@ -365,7 +384,8 @@ func (c *DeleteSchedule) apply(m *Machine) Result {
 	return Result{}
 }
 
-// pauseMatches reports whether the schedule is already paused or active as c requests.
+// pauseMatches reports whether the schedule is already paused or active as c requests. A schedule
+// that has ended is not active, so resuming it has an effect.
 func (s *schedule) pauseMatches(c *SetSchedulePaused) bool {
 	return s.paused == c.Paused && (c.Paused || s.progress.ended == NotEnded)
 }
@@ -407,6 +427,8 @@ func (c *SetSchedulePaused) apply(m *Machine) Result {
 
 	stored.paused = c.Paused
 	stored.notes.Pause = OperatorNote{}
+
+	// Resuming a schedule that has ended restarts its counts of runs and failures.
 	if !stored.paused && stored.progress.ended != NotEnded {
 		stored.progress = scheduleProgress{}
 	}
@@ -418,7 +440,8 @@ func (c *SetSchedulePaused) apply(m *Machine) Result {
 	}
 	m.touchSchedule(stored)
 
-	// The pause may have held back a queued tick.
+	// The pause may have held back a queued tick. Under OverlapTerminate that tick does not wait for
+	// the earlier runs but cancels them, so the policy is applied again.
 	if stored.policy.Overlap == OverlapTerminate && !stored.paused {
 		m.reapplyOverlapPolicy(stored)
 	}

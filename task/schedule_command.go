@@ -2,6 +2,10 @@ package task
 
 // This file declares the commands of schedules (schedule.go), with the types and limits of a
 // definition. schedule_encode.go has their encoding.
+//
+// A tick is one scheduled time of a schedule. Its nominal time comes from the expression, and its
+// due time adds jitter or a delay. A schedule's ledger records what became of its recent ticks. In
+// the comments below, Items and codes refer to the Result of the command.
 
 // ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without
 // interpreting it. The proposer, which has time zone data, computes the ticks.
@@ -9,8 +13,8 @@ type ScheduleSpec struct {
 	Expression string
 	Dialect    ScheduleDialect
 	TimeZone   string
-	Jitter     Duration
-	Start, End Time // 0 is unbounded
+	Jitter     Duration // the limit of the delay that is added to each tick
+	Start, End Time     // the period in which the schedule fires; 0 is unbounded
 }
 
 // ScheduleDialect selects the syntax of a schedule's expression.
@@ -52,7 +56,8 @@ type OverlapPolicy uint8
 
 // The policies. Their numbers are part of the on-disk formats.
 const (
-	// OverlapSkip skips the tick, unless it replaces outdated runs; see schedule_outdated.go.
+	// OverlapSkip skips the tick. As an exception, the tick replaces earlier tasks that are outdated,
+	// such as those that no worker can run after a deploy; see schedule_outdated.go.
 	OverlapSkip OverlapPolicy = iota
 	// OverlapAllow creates another task.
 	OverlapAllow
@@ -84,8 +89,8 @@ type SchedulePolicy struct {
 	// many consecutive dead letters. 0 is unlimited.
 	MaxRuns, MaxFailures uint32
 
-	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires
-	// LevelScheduleCalendar.
+	// ExpandAll extends the replacement of placeholders in the template: PlaceholderDate is replaced
+	// too, and so are all placeholders in unique keys. It requires LevelScheduleCalendar.
 	ExpandAll bool
 
 	// Deadline is how long after a tick a run should have succeeded, or 0. It affects only the
@@ -106,7 +111,8 @@ type PutSchedule struct {
 	Next     Time // first nominal time, or 0 if there is none
 	Due      Time // when that tick fires: Next plus jitter
 
-	// Offset is the zone offset for a due tick of the replaced definition, which this command may fire.
+	// Offset is the time zone's offset for the next tick of the definition that is being replaced. If
+	// that tick is overdue, this command may fire it.
 	Offset ZoneOffset
 }
 
@@ -140,19 +146,20 @@ type BackfillSchedule struct {
 	Offsets  []ZoneOffset // one for each of Nominals, or none
 }
 
-// ScheduleTick is one tick to fire, or a run of late ticks to record as missed.
+// ScheduleTick is one tick to fire or, if Missed is set, a series of late ticks to record as missed.
 type ScheduleTick struct {
 	Schedule string
-	Revision uint64
-	Nominal  Time // must be the schedule's next tick
-	Next     Time // nominal time after this tick or run, or 0 if there is none
-	Due      Time // when Next fires
-	Missed   uint32
-	Last     Time       // last nominal time of the run of Missed ticks that starts at Nominal
-	Offset   ZoneOffset // at Nominal
+	Revision uint64     // the revision of the definition from which the times were computed
+	Nominal  Time       // must be the schedule's next tick
+	Next     Time       // nominal time after this tick or series, or 0 if there is none
+	Due      Time       // when Next fires
+	Missed   uint32     // the number of ticks in the series, or 0
+	Last     Time       // last nominal time of the series, which starts at Nominal
+	Offset   ZoneOffset // the time zone's offset at Nominal
 
-	// OverQuota postpones the tick, or skips it below LevelQuotaDelays. The code is QuotaExceeded. It
-	// requires LevelQuotas.
+	// OverQuota means that the leader has found that a quota refuses the tick's tasks. The tick is
+	// postponed, or skipped below LevelQuotaDelays, and its code is QuotaExceeded. OverQuota requires
+	// LevelQuotas.
 	OverQuota bool
 }
 
@@ -193,7 +200,8 @@ func (c *PutSchedule) level() uint32 {
 	return level
 }
 
-// termsLevel returns the feature level of the schedule without its tasks.
+// termsLevel returns the feature level that the schedule's spec and policy require, regardless of
+// the options of its tasks.
 func (c *PutSchedule) termsLevel() uint32 {
 	switch {
 	case c.Policy.Overlap == OverlapReplaceWaiting:

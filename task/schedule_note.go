@@ -6,8 +6,9 @@ import (
 )
 
 // Operators leave two kinds of notes on a schedule: who paused it and why, and an acknowledgement
-// of its problems. Notes never affect which ticks fire. The author and reason come from the audited
-// action that contains the command; see operatorNote.
+// of its problems, such as failed runs. Notes never affect which ticks fire. The commands do not
+// contain an author or a reason. Both come from the audit note that accompanies the command; see
+// operatorNote.
 
 // MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps,
 // in bytes.
@@ -26,7 +27,7 @@ type OperatorNote struct {
 type ScheduleNotes struct {
 	Pause           OperatorNote
 	Acknowledgement OperatorNote
-	// Through is the time of the newest problem that was acknowledged, or 0.
+	// Through is the time up to which the schedule's problems have been acknowledged, or 0.
 	Through Time
 }
 
@@ -35,7 +36,7 @@ type ScheduleNotes struct {
 // acknowledged.
 type AcknowledgeSchedule struct {
 	Name    string
-	Through Time
+	Through Time // problems up to and including this time are acknowledged
 }
 
 // ScheduleNotes returns the notes of a schedule, or the zero value.
@@ -56,7 +57,8 @@ func (m *Machine) RetriesAcknowledged(name string, run ID) bool {
 // retriedRuns returns a schedule's recent runs that are being retried, and have not failed after
 // the given time.
 func (m *Machine) retriedRuns(schedule *schedule, through Time) (ids []ID) {
-	// The runs that have ended are included, because a retried dead letter belongs to one.
+	// A run that ended as a dead letter is included, because that dead letter may have been retried
+	// since. An unfinished run has the state None.
 	runs := slices.Concat(schedule.runs.ended, m.appendOpenRuns(nil, schedule))
 	for _, run := range runs {
 		if run.State != None && run.State != DeadLetter {
@@ -72,7 +74,8 @@ func (m *Machine) retriedRuns(schedule *schedule, through Time) (ids []ID) {
 	return slices.Compact(ids)
 }
 
-// operatorNote returns the note for the current command.
+// operatorNote returns a note with the current time, and the author and reason from the audit note
+// of the command that is being applied, if it has one.
 func (m *Machine) operatorNote() OperatorNote {
 	note := OperatorNote{At: m.now}
 	if m.action != nil {
@@ -123,8 +126,9 @@ func (c *AcknowledgeSchedule) apply(m *Machine) Result {
 	return Result{}
 }
 
-// rewind drops an acknowledgement that was made after the target of a rewind, because it would
-// cover the failures until then.
+// rewind corrects the notes when the state time is set back. It drops an acknowledgement that was
+// made after the new time. Such an acknowledgement would lie in the future, and so would cover
+// failures that have yet to happen.
 func (n *ScheduleNotes) rewind(rewind *timeRewind) {
 	if n.Acknowledgement.At > rewind.to {
 		n.Acknowledgement = OperatorNote{}
@@ -143,7 +147,8 @@ func (n *ScheduleNotes) read(r *reader) {
 	n.Pause.read(r)
 	n.Acknowledgement.read(r)
 	n.Through = r.int()
-	if *n == (ScheduleNotes{}) { // the encoding must be canonical
+	// Empty notes are never encoded. Rejecting them ensures that each state has only one encoding.
+	if *n == (ScheduleNotes{}) {
 		r.fail()
 	}
 }

@@ -13,7 +13,8 @@ import (
 // KeptRuns is how many recent runs a schedule records.
 const KeptRuns = 20
 
-// maxRecordedRuns leaves room for the last failure and its recovery.
+// maxRecordedRuns is the maximum length of a runLog. Besides the KeptRuns recent runs, the log
+// keeps the last failed run and its recovery, which is the first later run that succeeded.
 const maxRecordedRuns = KeptRuns + 2
 
 // ImportLabel is the task label that records which import of a crontab or CronJob a schedule
@@ -23,10 +24,10 @@ const ImportLabel = "import_source"
 // Run is the task, workflow or batch of one tick or trigger. Backfills are not runs.
 type Run struct {
 	ID      ID
-	Nominal Time
+	Nominal Time // the time of the tick, without jitter
 	Created Time
-	Ended   Time // 0 while it is unfinished
-	Group   GroupKind
+	Ended   Time      // 0 while it is unfinished
+	Group   GroupKind // whether the run is a single task, a workflow or a batch
 	// State is Completed, DeadLetter or Cancelled once the run has ended.
 	State State
 	// Retried is set if the task that completed the run had failed before.
@@ -35,8 +36,9 @@ type Run struct {
 	Superseded bool
 }
 
-// runLog records how a schedule's runs ended. It outlives their tasks and the ledger, so that the
-// schedule's health depends on neither retention nor the number of skipped ticks.
+// runLog records how a schedule's runs ended. Finished tasks expire from the history, and skipped
+// ticks push older entries out of the schedule's ledger. The runLog is separate from both, so that
+// the schedule's health depends on neither retention nor the number of skipped ticks.
 type runLog struct {
 	ended   []Run // at most maxRecordedRuns, by ascending ID
 	success Run   // the completed run with the highest ID, or the zero value
@@ -100,9 +102,13 @@ func lastFailure(byEnd []Run) (failure, recovery ID) {
 	return failure, recovery
 }
 
-// continuesOutage reports whether a task is an imported job whose schedule has not succeeded since
-// a run became a dead letter by expiring. That dead letter stands for the whole outage, so the task
-// is cancelled when it expires too, unless it has started.
+// continuesOutage reports whether an expiring task should be cancelled instead of becoming a dead
+// letter, because an existing dead letter already reports the same outage. Otherwise a long outage
+// would leave one dead letter for each tick.
+//
+// This applies only to a task that has never been leased, and whose schedule was imported from a
+// crontab or CronJob. The schedule's last failed run must be a dead letter that expired, and no
+// later run may have succeeded.
 func (m *Machine) continuesOutage(rec *record) bool {
 	if m.level < levelLastFailure || rec.flags&flagScheduled == 0 || m.tasks.extra(rec).token != 0 {
 		return false
@@ -130,6 +136,9 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 	if m.level < LevelScheduleHealth {
 		return
 	}
+
+	// A run counts as cancelled if its task was deleted (the state None), or if it completed only
+	// because some of its tasks were removed.
 	if state == None || state == Completed && m.droppedWork(id) {
 		state = Cancelled
 	}
@@ -153,9 +162,10 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 	m.touchSchedule(schedule)
 }
 
-// tickOfAdder returns the tick of the task that adds a new task to its batch, if a schedule created
-// that batch. The run must end with the new task if that ends last, and only tasks with a tick end
-// runs.
+// tickOfAdder returns the tick that a new task inherits when a running task adds it to its own
+// batch, or the zero value if no schedule created that batch. The end of a run is recorded only
+// when a task with a tick ends. The new task may be the last of the batch to end, so it needs the
+// tick too.
 func (m *Machine) tickOfAdder(added *NewTask) tickRef {
 	slot := m.index.get(added.AddedBy.ID)
 	if m.level < LevelScheduleHealth || slot == 0 {
@@ -184,7 +194,9 @@ func (m *Machine) droppedWork(id ID) bool {
 	return false
 }
 
-// recordRecovery turns a failed run into a success when its last retried dead letter ends.
+// recordRecovery is called when a task of a schedule ends in the state to. If the task belongs to a
+// run that is recorded as failed, and the whole run has thereby succeeded, it changes the record to
+// a success. This happens when the run's dead letters are retried.
 func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 	// The run is the task's workflow, or else the task itself or its batch.
 	workflowID, _ := m.membership(rec)
@@ -196,7 +208,8 @@ func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 		return
 	}
 
-	// The groups are compared because a dead letter can outlive its batch.
+	// A dead letter can outlive its batch. The run's ID then no longer refers to a group of the
+	// recorded kind, and there are no counts to show that the whole run has succeeded.
 	run := schedule.runs.ended[i]
 	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) {
 		return
@@ -291,8 +304,8 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	return slices.Clone(schedule.runs.ended), schedule.runs.success
 }
 
-// OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not
-// paused, and of its newest KeptRuns.
+// OpenRuns returns unfinished runs of the schedules that are not paused: for each schedule, the
+// oldest one and the newest KeptRuns. Only the ID and Group of each run are set.
 func (m *Machine) OpenRuns() (runs []Run) {
 	for _, schedule := range m.schedules.sorted {
 		runs = m.appendOpenRuns(runs, schedule)
@@ -310,9 +323,11 @@ func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
 	return runs
 }
 
-// RunTasks describes the live tasks of a run by an example of each condition. An ID is 0 if no task
-// is in that condition.
+// RunTasks summarizes the live tasks of a run. Each field of the type ID names one task that is in
+// the described condition, or is 0 if there is none.
 type RunTasks struct {
+	// Nominal is the time of the run's tick, without jitter. Created is when the first of the
+	// examined tasks was enqueued.
 	Nominal, Created Time
 
 	Running  ID
@@ -323,19 +338,21 @@ type RunTasks struct {
 	// Pending has up to maxPendingExamples pending tasks that differ in their queue, kind or options.
 	Pending []ID
 
-	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes
-	// that task, or else a pending one.
-	Deferred  ID
+	// Deferred is a scheduled task whose last lease did not reach its handler.
+	Deferred ID
+	// Unreached says since when and why leases have not reached the handler. It describes Deferred
+	// or, if there is no such task, a pending task with the same problem.
 	Unreached Unreached
 
-	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or
-	// a task became a dead letter.
-	Retries     []RunRetry
+	// Retries lists every task that is being retried.
+	Retries []RunRetry
+	// LastFailure is the latest time at which a task in Retries failed or a task became a dead letter.
 	LastFailure Time
 
-	// DeadLetters lists every dead letter. LastDeath is when a task last became one.
+	// DeadLetters lists every dead letter.
 	DeadLetters []ID
-	LastDeath   Time
+	// LastDeath is the latest time at which a task became a dead letter.
+	LastDeath Time
 
 	// Starts has the time at which each running task was leased.
 	Starts []Time
@@ -356,7 +373,8 @@ const maxPendingExamples = 8
 
 // RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks of them.
 func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	// The tasks of a run have consecutive IDs, from that of the workflow or after that of the batch.
+	// The tasks of a run have consecutive IDs. A workflow's first task has the ID of the workflow,
+	// and a batch's first task has the ID after that of the batch.
 	from := id
 	count := 1
 	if group != NoGroup && group == m.groupOf(id) {
