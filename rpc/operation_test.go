@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -207,6 +208,26 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 		_, err = m.Operations().ListDeadLetterGroups(m.Ctx(), &pb.ListDeadLetterGroupsRequest{Where: "("})
 		check(err, codes.InvalidArgument, "where: invalid filter")
 	})
+}
+
+// TestExplainOperationThatGoesBackwards covers the actions that visit the newest task first.
+func TestExplainOperationThatGoesBackwards(t *testing.T) {
+	for _, action := range []pb.Operation_Action{pb.Operation_cancel, pb.Operation_delete} {
+		t.Run(action.String(), func(t *testing.T) {
+			simulateMember(t, func(t *testing.T, m *member) {
+				ids := m.Enqueue(rpctest.Some(10, "q")...)
+				m.Must(m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
+					Action: action, Selection: &pb.Selection{States: []pb.Task_State{pb.Task_pending}}, Rate: 1,
+				}))
+
+				out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: ids[0]})
+				m.Check(err)
+				if !slices.ContainsFunc(out.GetReasons(), func(r *pb.Reason) bool { return r.GetCode() == "operation" }) {
+					t.Errorf("got the reasons %v, want one that names the operation", out.GetReasons())
+				}
+			})
+		})
+	}
 }
 
 // TestExplainOperation checks that a task's explanation names the operation that will change it.

@@ -663,9 +663,13 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 // evaluate their filters.
 func OperationsAhead(view *raftfsm.View, subject *task.Task) []task.Operation {
 	return slices.DeleteFunc(view.UnfinishedOperations(), func(op task.Operation) bool {
-		// An operation applies only to the tasks that were created before it. Cursor.A is the task ID
-		// that it has reached.
-		ahead := !op.Finished() && subject.ID < op.ID && uint64(subject.ID) > op.Cursor.A
+		unvisited := uint64(subject.ID) > op.Cursor.A
+		if op.Cursor.Backwards() {
+			unvisited = uint64(subject.ID) < op.Cursor.A
+		}
+
+		// An operation applies only to the tasks that were created before it.
+		ahead := !op.Finished() && subject.ID < op.ID && unvisited
 		inScope := slices.Contains(op.States, subject.State) &&
 			(op.Queue == "" || op.Queue == subject.Queue) &&
 			(op.Kind == "" || op.Kind == subject.Kind)
