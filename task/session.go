@@ -8,11 +8,13 @@ import (
 )
 
 // A worker opens a session, and takes all its leases under it. When the session ends, so do its
-// leases, and endSession decides what each of them costs its task: nothing if the worker closed the
-// session, and otherwise a worker death or a lost lease (lost_lease.go).
+// leases, and their tasks return to their queues. That costs a task nothing if the worker closed
+// the session. If the session expired, a task that is known to have started counts a worker death,
+// and any other task counts a lost lease (lost_lease.go).
 //
 // The machine does not see heartbeats. The leader tracks them, and proposes MarkSilent and
-// ExpireSessions. Both carry the leader's term, and are refused in any other term.
+// ExpireSessions for the workers that it no longer hears. Both commands carry the leader's term,
+// and are refused in any other term.
 
 // session is an open worker session. Its leases form a linked list through the records of its
 // running tasks, oldest first. That list is the only record of which worker runs which task, so
@@ -22,30 +24,30 @@ type session struct {
 	worker   string
 	pool     string
 	queues   []servedQueue
-	kinds    []string        // empty means all kinds
-	kindSet  map[string]bool // see indexKinds
+	kinds    []string        // the task kinds that the worker runs; empty means all kinds
+	kindSet  map[string]bool // kinds as a set; nil unless there are more than fewKinds
 	labels   []Label
 	openedAt Time
-	silent   Time     // start of the worker's recorded silence, or 0
-	draining bool     // it receives no new leases
-	ttl      Duration // see OpenSession
-	local    bool
-	started  []uint64 // see RecordStarts
-	renewer  string   // see RecordRenewer
+	silent   Time     // start of the worker's silence, as MarkSilent recorded it, or 0
+	draining bool     // the session receives no new leases
+	ttl      Duration // lifetime without contact; 0 means the leader's setting
+	local    bool     // the worker runs in a server's process
+	started  []uint64 // tokens of the leases whose starts RecordStarts has recorded
+	renewer  string   // identifies the credential that last renewed the session
 
-	head, tail slot // the oldest and the newest lease
-	running    uint32
-	byRisk     [riskCount]uint32 // leases by the risk of their tasks
-	oneDeath   uint32            // leases of tasks that allow one worker death
+	head, tail slot              // the tasks of the oldest and the newest lease
+	running    uint32            // the number of leases
+	byRisk     [riskCount]uint32 // the number of leases in each risk class (isolation.go)
+	oneDeath   uint32            // the number of leases whose tasks have a maxDeaths of 1
 	digest     uint64            // the XOR of the LeaseDigest of every lease
-	runs       map[uint32]uint32 // leases by queue; nil if no queue has maxRunning
+	runs       map[uint32]uint32 // leases by queue number; nil if no queue has maxRunning
 
 	stickyUses  []stickyUse // its uses of sticky keys, oldest first; some may be superseded
 	stickyCount int         // uses that are not superseded
 
-	dirty    bool // already in the dirty set
-	outcomes SessionOutcomes
-	failedAt Time // see SessionFailedAt
+	dirty    bool            // the session is already marked for saving
+	outcomes SessionOutcomes // counts of the attempts that it has ended; not replicated
+	failedAt Time            // when one of its tasks or steps last failed; not replicated
 }
 
 // servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round
@@ -68,7 +70,9 @@ type sessionTable struct {
 
 	bytes int // footprint of all sessions
 
-	closed []ClosedSession // oldest first; see rememberSession
+	// closed has the latest ended sessions that had failures, oldest first, so that an operator can
+	// trace the failures to a worker that is gone.
+	closed []ClosedSession
 }
 
 func newSessionTable() sessionTable {
@@ -192,6 +196,8 @@ func (c *OpenSession) level() uint32 {
 	return BaseLevel
 }
 
+// needs yields the memory that the session would use, and the quotas of the queues that it would
+// serve.
 func (c *OpenSession) needs(walk *needWalk) {
 	size := sessionFootprint + len(c.Queues)*servedFootprint
 	need := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(size)}}
@@ -281,7 +287,8 @@ func (c *ExpireSessions) apply(m *Machine) Result {
 			continue
 		}
 
-		// The map is never nil, because endSession would then treat the session as closed.
+		// The starts that the current leader has heard are combined with those that RecordStarts has
+		// stored. The map is never nil, because endSession would then treat the session as closed.
 		started := make(map[uint64]bool, len(expiry.Started))
 		for _, token := range slices.Concat(expiry.Started, session.started) {
 			started[token] = true
@@ -322,11 +329,14 @@ func (c *MarkSilent) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-// endSession removes a session and requeues its tasks. started is nil if the session was closed.
-// Otherwise it has expired: each task whose token is in started counts a worker death, and the
-// other leases are lost.
+// endSession removes a session and ends its leases. started is nil if the worker closed the
+// session, and the tasks are then requeued without a penalty. Otherwise the session has expired:
+// each task whose token is in started counts a worker death, and each other task counts a lost
+// lease.
 func (m *Machine) endSession(session *session, started map[uint64]bool) {
-	// This comes first, so that the requeued tasks are not reserved for this session.
+	// A task with a sticky key is reserved for the session that last ran the key. The session's keys
+	// are dropped first, so that the tasks that are requeued below are not reserved for it. Other
+	// sessions may then lease the tasks that are already reserved.
 	m.dropAllSticky(session)
 	m.announceReserved(session)
 
@@ -349,6 +359,8 @@ func (m *Machine) endSession(session *session, started map[uint64]bool) {
 		}
 	}
 
+	// rememberSession keeps a copy of a session that had failures. It looks the session up in the
+	// table, so it must precede the removal.
 	m.rememberSession(session)
 	m.patterns.release(session)
 	m.sessions.remove(session)
@@ -365,8 +377,9 @@ func (m *Machine) requeue(slot slot, rec *record) {
 	m.undoAttempt(slot, rec, worker)
 }
 
-// undoAttempt records the attempt as an interruption and makes the task pending. The task must not
-// be in a list; see leave.
+// undoAttempt takes back the attempt that a lease has counted, records it as an interruption, and
+// makes the task pending. The caller must already have removed the task from its session's leases
+// with Machine.leave.
 func (m *Machine) undoAttempt(slot slot, rec *record, worker string) {
 	m.recordInterruption(rec, worker)
 	m.tasks.extend(rec).attempt--
@@ -374,11 +387,17 @@ func (m *Machine) undoAttempt(slot slot, rec *record, worker string) {
 	m.transit(slot, rec, Pending)
 }
 
-// workerDied counts a worker's death against the task that it was running.
+// workerDied counts a worker's death against the task that it was running. The task returns to the
+// front of its priority, or is quarantined as a dead letter once it has reached maxDeaths.
 func (m *Machine) workerDied(slot slot, rec *record, worker, text string) {
+	// countFailure finds the session through rec.owner, so it must precede leave, which clears that
+	// field.
 	m.countFailure(rec)
 	m.tallyCrash(rec)
 	m.leave(slot, rec)
+
+	// The attempt may have acted on the failures of its steps without recording that work, so a retry
+	// must not undo those failures.
 	m.confirmStepFailures(slot, rec)
 
 	cold := m.coldOf(rec)

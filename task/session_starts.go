@@ -2,13 +2,15 @@ package task
 
 import "slices"
 
-// RecordStarts records the tokens of leases whose tasks a session is known to have started. When
-// the session expires, they count worker deaths like those in Expiry.Started, which holds only what
-// the current leader has heard. The code is UnknownSession if the session has ended.
+// RecordStarts stores the tokens of the leases whose tasks a worker is known to have started. When
+// a session expires, only its started tasks count a worker death. Expiry.Started lists the starts
+// that the current leader has heard, but a new leader has not heard the earlier ones, so the stored
+// tokens count too. The code is UnknownSession if the session has ended.
 //
-// A local worker crashes with the leader, so the leader records all its starts, and Tokens replaces
-// the stored list. For any other session, it records the starts of UnrecordedLeases, and Tokens is
-// merged into the list, because requests can be concurrent. The merge drops the leases that have
+// A local worker, which runs in the leader's process, crashes with the leader. The leader therefore
+// records all its starts, and Tokens replaces the stored list. For any other session, the leader
+// records only the starts of the leases that UnrecordedLeases returns. Those requests can be
+// concurrent, so Tokens is merged into the stored list, and the merge drops the leases that have
 // ended.
 type RecordStarts struct {
 	Session uint64
@@ -78,9 +80,10 @@ func (m *Machine) heldTokens(session *session, tokens []uint64) (held []uint64) 
 	return held
 }
 
-// UnrecordedLeases returns a session's leases whose tasks allow one worker death, and whose starts
-// are not recorded. If a new leader did not know of such a start, the task would run again. It
-// returns nil if the feature level does not allow recording them.
+// UnrecordedLeases returns a session's leases whose starts are not recorded, and whose tasks must
+// be quarantined at their first worker death. If a new leader did not know that such a task had
+// started, it would count no death, and the task would run again. UnrecordedLeases returns nil if
+// the feature level does not allow recording these starts.
 func (m *Machine) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
 	session, ok := m.sessions.get(sessionID)
 	if !ok || session.oneDeath == 0 || m.level < levelOneDeath {

@@ -1,36 +1,42 @@
 package task
 
-// The slab holds the live tasks. A backlog can have millions, so a task is split into a record, a
-// shape that it shares with similar tasks, and an extra that most waiting tasks do not need. doc.go
-// describes these parts, and cold.go has the rare fields.
+// The slab holds the live tasks, and a slot is a position in it. A backlog can have millions of
+// tasks, so the fields of a task are split into four parts to save memory:
+//   - The record has the fields that every task needs.
+//   - The shape has those that many tasks have in common, and is stored once for all of them.
+//   - The extra has those that most waiting tasks do not need, and is allocated on demand.
+//   - The cold fields (cold.go) are the rare ones. They are encoded as bytes in an arena.
+//
+// A lane is a list of pending tasks in the order in which they are leased (ready_lane.go).
 
 // record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
-	order    int64  // its place among the pending tasks; see leaseOrder and leaseUndo
+	order    int64  // sorts the pending tasks; a running task keeps it, so that its lease can be undone
 	enqueued Time   // when it was accepted
-	hash     uint64 // its contribution to the state hash, as of the last hashing
-	payload  ref    // 0 if the payload is empty or only on disk
-	cold     ref    // encoded cold fields, or 0
+	hash     uint64 // the task's part of the state hash, as of the last hashing
+	payload  ref    // in the arena; 0 if the payload is empty or only on disk
+	cold     ref    // the encoded cold fields in the arena, or 0
 
 	next, prev slot   // links in its lane if pending, or in its session's leases if running
 	owner      uint32 // its lane if pending, or its index in the session table if running
-	extra      slot   // 0 if it has no extra
-	shape      uint32 // the number of its shape
+	extra      slot   // the position in slab.extras, or 0 if the task has no extra
+	shape      uint32 // the number of the task's shape in slab.shapes
 	payloadLen uint32
-	payloadSum uint32 // CRC-32C
+	payloadSum uint32 // the payload's CRC-32C
 
 	flags uint16
 	state State
-	gen   uint8 // the checkpoint generation that last changed it
+	gen   uint8 // the checkpoint generation in which the task last changed
 }
 
-// shape holds the fields that many tasks have in common. Shapes are interned.
+// shape holds the fields that many tasks have in common. Shapes are interned: equal shapes are
+// stored once, with a count of the tasks that use them.
 type shape struct {
 	timeout     uint64 // per attempt, in milliseconds; 0 is unlimited
-	queue       uint32
-	kind        uint32
-	keys        uint32
+	queue       uint32 // index into Machine.queues
+	kind        uint32 // number in Machine.kinds
+	keys        uint32 // number in Machine.dispatchKeys
 	maxAttempts uint16
 	maxDeaths   uint8
 	priority    uint8
@@ -39,31 +45,39 @@ type shape struct {
 // extra holds the fields that a task needs once it is leased, has a deadline or is a dead letter.
 // Most tasks in a backlog have no extra.
 type extra struct {
-	// at depends on the state. It is the run time of a scheduled task, the end of a pending task's
-	// reservation, the deadline of a running task, or when a dead letter died. It is 0 if there is no
-	// such time.
+	// at depends on the task's state. It is the run time of a scheduled task, the end of a pending
+	// task's reservation for the worker of its sticky key, the deadline of a running task, or the
+	// time at which a dead letter died. It is 0 if there is no such time.
 	at Time
 
 	// expires is when the task expires unless it has started, or 0.
 	expires Time
 
 	// ready is when the task last became pending, ignoring requeued leases. 0 means its enqueue time.
-	// See also basisReady.
+	// If basis is basisReady, ready is the time from which the task's delay was counted.
 	ready Time
 
 	started Time   // when its last lease was granted
-	token   uint64 // of its last lease
+	token   uint64 // the fencing token of its last lease
 	timer   uint32 // position in the timer heap, from 1; 0 if it has no timer
 	running uint32 // position in its queue's runningIndex, if it is running
 
 	attempt  uint16
 	failures uint16
 	deaths   uint8
-	lost     uint8 // cold.lostLeases up to isolateAfterLost, so that dispatch decodes nothing
-	reason   Reason
-	basis    runBasis // of the run time
+
+	// lost is a copy of cold.lostLeases, capped at isolateAfterLost, so that dispatch need not decode
+	// the cold fields.
+	lost uint8
+
+	reason Reason
+
+	// basis records whether the run time was given as a time or as a delay. A rewind of the state
+	// time keeps the former, and moves the latter.
+	basis runBasis
 }
 
+// link returns the field in which the pool chains its free items.
 func (r *record) link() *slot { return &r.next }
 func (x *extra) link() *slot  { return &x.timer }
 
@@ -72,7 +86,7 @@ type slab struct {
 	pool[record, *record]
 	extras pool[extra, *extra]
 	shapes interner[shape]
-	cold   coldUsage
+	cold   coldUsage // the memory of each queue's cold fields
 
 	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys
 	// that its tasks hold.
@@ -108,7 +122,9 @@ func (s *slab) setShape(rec *record, to shape) {
 	}
 }
 
-// countShape adds (sign +1) or subtracts (sign -1) the memory of a shape if only one task has it.
+// countShape charges a shape's memory to its queue when the first task acquires the shape (sign
+// +1), and subtracts it when the last task is about to release the shape (sign -1). A shape is
+// stored once, so the tasks in between change nothing.
 func (s *slab) countShape(number uint32, sign int) {
 	if interned := s.shapes.held.at(number); interned.refs == 1 {
 		s.shared.add(interned.value.queue, sign*interned.value.footprint())
@@ -199,7 +215,8 @@ const (
 	flagWorkflow
 	// flagBatch means that the task is in a batch, whose ID is its first cold field.
 	flagBatch
-	// flagRanked means that the task's rank differs from its ID.
+	// flagRanked means that the task's rank differs from its ID. The rank is normally the ID, and
+	// tells a purge whether the task was already waiting when the purge began.
 	flagRanked
 	// flagJoined means that batches other than its own count the task.
 	flagJoined

@@ -70,12 +70,15 @@ func (m *Machine) amend(slot slot, rec *record, to *NewTask) Code {
 		return QueueFull
 	}
 
+	// The move can still be refused, so it precedes the other changes.
 	if queue != m.queueOf(rec) {
 		if code := m.moveTo(slot, rec, queue); code != OK {
 			return code
 		}
 	}
 
+	// The list of a pending task depends on its priority, so the task leaves the list before its
+	// shape changes.
 	m.leave(slot, rec)
 	m.tasks.reshape(rec, func(shape *shape) {
 		shape.priority = to.Priority
@@ -99,7 +102,8 @@ func (m *Machine) retry(slot slot, rec *record) Code {
 	return m.retryWith(slot, rec, m.reopenFailures)
 }
 
-// retryWith is retry with the function that changes the journal of a dead letter.
+// retryWith is like retry, but lets the caller choose which failures in a dead letter's journal are
+// tried again. reopen makes that change to the journal.
 func (m *Machine) retryWith(slot slot, rec *record, reopen func(slot, *record)) Code {
 	if m.isSuspended(rec) {
 		return TaskSuspended
@@ -136,14 +140,23 @@ func (m *Machine) restartDeadLetter(slot slot, rec *record, reopen func(slot, *r
 		m.restartGiveUp(slot, rec, 0 /* period */, m.now, 0 /* delay */)
 	}
 
+	// The count of attempts starts over, so the lost leases are reset too, as is the baseline: the
+	// number of earlier attempts that do not count toward the task's limit.
 	m.setBaseline(rec, 0)
 	m.clearLostLeases(rec)
+
+	// Undo the effects of the task's death. A dead letter with a journal kept receiving the messages
+	// for its unique key, and the task that spawned it may have recorded its failure. The deadline of
+	// a graceful cancellation is dropped if it has passed, so that the task can finish its
+	// compensation.
 	m.dropKeptKey(slot, rec)
 	m.dropPassedDeadline(rec)
 	m.childRetried(rec)
 	reopen(slot, rec)
 
-	// The calls above may store the cold fields, so the copy is decoded after them.
+	// The task returns to the queue in which it died, takes its unique key there if the key is free,
+	// and waits for the parents that are live and not dead letters. The calls above may store the
+	// cold fields, so the copy is decoded after them.
 	cold := m.coldOf(rec)
 	changed := m.returnToOrigin(rec, &cold)
 	m.retakeUnique(rec, &cold)
@@ -177,7 +190,7 @@ func (c *Delete) apply(m *Machine) Result {
 }
 
 // delete removes a task without adding it to the history. It refuses a running task. If the
-// argument only is not None, it also refuses a task in any other state.
+// parameter named only is not None, it also refuses a task that is not in that state.
 func (m *Machine) delete(slot slot, rec *record, only State) Code {
 	inOtherState := only != None && rec.state != only
 	if rec.state == Running || inOtherState {
@@ -255,8 +268,8 @@ func (c *Reschedule) apply(m *Machine) Result {
 	})
 }
 
-// reschedule changes the run time or priority of a scheduled or pending task. For a suspended task,
-// see rescheduleSleep.
+// reschedule changes the run time or priority of a scheduled or pending task. A suspended task is
+// handled by rescheduleSleep.
 func (m *Machine) reschedule(slot slot, rec *record, cmd *Reschedule) Code {
 	if m.isSuspended(rec) {
 		return m.rescheduleSleep(slot, rec, cmd)
@@ -276,11 +289,14 @@ func (m *Machine) reschedule(slot slot, rec *record, cmd *Reschedule) Code {
 		}
 	}
 
+	// The task's TTL and give-up period move with its run time. Both calls read the old run time, so
+	// they precede the change.
 	m.leave(slot, rec)
 	m.moveExpiry(rec, runAt)
 	if !cmd.KeepTime {
 		m.moveGiveUp(slot, rec, runAt, cmd.Delay)
 		if runAt > m.now {
+			// A rewind of the state time must know whether this was a time or a delay.
 			m.noteBasis(rec, cmd.Delay, basisLater)
 		}
 	}
@@ -318,7 +334,10 @@ func (c *Move) apply(m *Machine) Result {
 		return Result{Code: Draining}
 	}
 
-	carriers := m.movedCarriers(c.IDs, queue)
+	// A task that holds an ordered singleton key keeps it only if the key is unused in the new queue.
+	// That is decided before any task moves, so that the result does not depend on the order of the
+	// IDs.
+	keepsKey := m.movedCarriers(c.IDs, queue)
 	return m.applyToTasks(c.IDs, None, func(slot slot, rec *record) Code {
 		if rec.state == Running {
 			return WrongState
@@ -326,7 +345,7 @@ func (c *Move) apply(m *Machine) Result {
 		if m.queueOf(rec) == queue {
 			return OK
 		}
-		return m.moveCarrying(slot, rec, queue, carriers[rec.id])
+		return m.moveCarrying(slot, rec, queue, keepsKey[rec.id])
 	})
 }
 
@@ -335,21 +354,34 @@ func (m *Machine) moveTo(slot slot, rec *record, queue *queue) Code {
 	return m.moveCarrying(slot, rec, queue, m.carriesKey(rec, queue))
 }
 
-// moveCarrying moves a task to another queue, where it holds its ordered key if carries is true.
+// moveCarrying moves a task that is not running to another queue, without changing its state. If
+// the task's unique key is taken there, it refuses the move.
+//
+// carries means that the task holds an ordered singleton key, and takes the key along to the new
+// queue, so that the key's later tasks cannot overtake it there while it waits for a retry.
 func (m *Machine) moveCarrying(slot slot, rec *record, queue *queue, carries bool) Code {
 	m.touch(slot, rec)
+
+	// Only the unique key can refuse the move, so it moves before anything else changes.
 	if rec.flags&flagUnique != 0 {
 		if code := m.moveUniqueKey(rec, queue); code != OK {
 			return code
 		}
 	}
 
+	// Detach the task from the old queue: from its list of pending tasks, its singleton key and its
+	// streak of failures. These calls find the old queue through the task, so they precede
+	// changeQueue. A dead letter also forgets the queue in which it died, so that a retry does not
+	// undo the move.
 	if rec.state == Pending {
 		m.unlink(rec)
 	}
 	m.releaseSingleton(rec, None)
 	m.clearOrigin(rec)
 	m.leaveStreak(rec, queue)
+
+	// Switch the queue. If a purge is in progress in the new queue, a waiting task gets the rank of a
+	// new task, so that the purge does not delete it.
 	m.changeQueue(rec, queue)
 	if carries {
 		m.holdCarriedKey(rec)
@@ -358,6 +390,9 @@ func (m *Machine) moveCarrying(slot slot, rec *record, queue *queue, carries boo
 		m.rerank(rec, false /* again */)
 	}
 
+	// A pending task goes to the back of its priority in the new queue, or to the front if it holds
+	// an ordered key. Its sticky reservation may have changed, so its timer is set again. The queue
+	// is then announced to the waiting workers.
 	if rec.state == Pending {
 		m.placeLast(rec)
 		m.link(slot, rec)
@@ -375,13 +410,15 @@ func (m *Machine) moveUniqueKey(rec *record, to *queue) Code {
 	oldKey := makeUniqueKey(m.tasks.shape(rec).queue, cold.uniqueKey)
 	keepsWindow := m.level >= levelMoveKeepsWindow
 
-	// A task may move back to a queue in which its own window continues.
+	// A unique window keeps a key taken for a period, even after the task has left the queue. A task
+	// that moves back to such a queue finds the key taken by itself, which is no conflict.
 	resp, _, free := m.claim(newKey, UniqueReject)
 	movesBack := keepsWindow && resp.ID == rec.id
 	if !free && !movesBack {
 		return resp.Code
 	}
 
+	// The key stays taken in the old queue until its window ends.
 	windowContinues := keepsWindow && m.unique[oldKey].until > m.now
 	if !windowContinues {
 		m.dropKey(oldKey)

@@ -1,8 +1,9 @@
 package task
 
-// The machine has no clock, so work that depends on time waits for a Tick. NextTimer tells the
-// leader when to propose one. A Tick also continues work that is too large for one command, such as
-// a purge. Machine.budget bounds the work of one command.
+// The machine has no clock, so work that depends on time waits for a Tick command. NextTimer tells
+// the leader when to propose one. A Tick also continues work that is too large for one command,
+// such as a purge. Machine.budget is the number of task transitions that the current command may
+// still make, and work that exceeds it is left for the next Tick.
 //
 // This file has the Tick command and the heap of task timers. Alarms (alarm.go) serve other
 // deadlines, such as that of a queue's history.
@@ -19,6 +20,7 @@ func (*Tick) needs(*needWalk)   {}
 // and expiries. It makes at most maxTransitions transitions. If work remains, another Tick is due
 // immediately.
 func (*Tick) apply(m *Machine) Result {
+	// A restored cluster does no timed work until it is resumed.
 	if m.suspended() {
 		return Result{}
 	}
@@ -44,8 +46,8 @@ func (*Tick) apply(m *Machine) Result {
 		}
 	}
 
-	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
-	m.stepRoomWaiters(m.bounds.transitions)
+	m.stepCallbacks(m.bounds.transitions)   // before the alarms, which may drop batches
+	m.stepRoomWaiters(m.bounds.transitions) // failure tasks that wait for space in a full queue
 	m.stepAlarms()
 	m.expiry.step(m)
 	m.requests.expire(m.now, m.bounds.requests)
@@ -65,35 +67,43 @@ func (m *Machine) stepTimers() {
 	}
 }
 
-// fire handles a task's due timer.
+// fire handles a task's due timer. A task has one timer, for the earliest of its deadlines, so the
+// task's state shows which deadline has passed.
 func (m *Machine) fire(slot slot, rec *record) {
 	extra := m.tasks.extra(rec)
 	swept := m.sweep(slot, rec)
 	switch {
 	case swept:
-		// The sweep has deleted or cancelled the task.
+		// A purge or a cancellation of a workflow or batch was still in progress and covered the task,
+		// so sweep has deleted or cancelled it.
 	case waits(rec.state) && m.hasGivenUp(rec):
 		m.expireTask(slot, rec)
 	case extra.reason.Suspended():
+		// A sleep has ended, or a wait has timed out.
 		m.expireEntries(slot, rec)
 		m.resumeIfReady(slot, rec)
 	case rec.state == Running:
 		m.timedOut(slot, rec)
 	case extra.expires != 0 && extra.token != 0 && m.level >= levelTTLEndsAtLease:
-		// The task was leased before the cluster reached that level, so it still has its TTL.
+		// From levelTTLEndsAtLease on, the first lease clears a task's TTL. This task was leased before
+		// the cluster reached that level, so its TTL is cleared here instead of expiring it.
 		m.touch(slot, rec)
 		m.tasks.extend(rec).expires = 0
 		m.timers.set(slot, m.deadline(rec))
 	case extra.expires != 0 && extra.expires <= m.now:
 		m.expireTask(slot, rec)
 	case rec.state == Pending:
+		// The task's reservation for the worker of its sticky key has ended.
 		m.unreserve(slot, rec)
 	default:
+		// The task's run time has come.
 		m.toPending(slot, rec)
 	}
 }
 
-// expireTask ends a task whose TTL or GiveUpAfter period has passed, and returns its new state.
+// expireTask ends a task whose TTL or GiveUpAfter period has passed, and returns its new state. The
+// task becomes a dead letter, unless an earlier dead letter already reports the same outage of its
+// schedule. In that case it is cancelled.
 func (m *Machine) expireTask(slot slot, rec *record) State {
 	if m.continuesOutage(rec) {
 		m.toFinished(slot, rec, Cancelled, ReasonExpired, nil)
@@ -116,6 +126,8 @@ func (m *Machine) NextTimer() (Time, bool) {
 		next = m.alarms[0].at
 	}
 
+	// A kind of record that does not use alarms reports its own work: busy means that some is left
+	// over, and next returns the earliest deadline.
 	for i := range recordKinds {
 		kind := &recordKinds[i]
 		if kind.busy != nil && kind.busy(m) {

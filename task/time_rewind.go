@@ -6,10 +6,14 @@ import (
 	"slices"
 )
 
-// This file has the commands that rewind the state time. A rewind visits the records in phases, and
-// in each phase by ascending key. Its phase and cursor are part of the state, so it continues after
-// a restart or a change of leader. Each kind of record supplies a rewinder in its row of
-// recordKinds, and time_shift.go has the rules for correcting one time.
+// The state time is the cluster's time as recorded in log entries. If a wrong clock makes it jump
+// ahead, it stays ahead, and the times that are stored afterwards are wrong too. This file has the
+// commands that rewind it and correct the stored times.
+//
+// There can be too many records for one command, so a rewind visits them in phases, and in each
+// phase by ascending key. Its phase and cursor are part of the state, so it continues after a
+// restart or a change of leader. Each kind of record supplies a rewinder in its row of recordKinds,
+// and time_shift.go has the rules for correcting one time.
 
 // RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime
 // commands then correct the stored times. Until the last of them, the state time stands still and
@@ -69,8 +73,9 @@ func StepsRewindTime(entry []byte) bool {
 type rewindPhase uint8
 
 // The phases, in order. Queues precede tasks, because correcting a task's unique window extends
-// queue.keysUntil. They also precede schedules, which need the timeRewind.began that the queues'
-// histories provide.
+// queue.keysUntil, which must already be corrected then. Queues also precede schedules: a queue's
+// history can show that the time went wrong earlier than was known, which lowers timeRewind.began,
+// and the schedules use that time to find the ticks that ran early.
 const (
 	notRewinding rewindPhase = iota
 	rewindQueues
@@ -89,7 +94,7 @@ const (
 
 // timeRewind is the progress of a rewind.
 type timeRewind struct {
-	shift
+	shift  // the target time, and how far the state time was ahead of it
 	phase  rewindPhase
 	cursor uniqueKey // key of the last record that the phase has corrected, or zero; see numberKey
 	began  Time      // earliest recorded time that is known to be wrong
@@ -174,6 +179,8 @@ func (c *RewindTime) apply(m *Machine) Result {
 		return Result{Code: WrongState}
 	}
 
+	// m.jump is the time of the latest forward jump, or 0 if that is unknown. Times from before the
+	// jump are only known to precede it, so they are capped at floor, the jump's corrected time.
 	shift := shift{to: c.To, by: m.now - c.To}
 	jump := first(m.jump, m.now)
 	if m.level >= LevelJumps {
@@ -188,11 +195,14 @@ func (c *RewindTime) apply(m *Machine) Result {
 		m.timeRewind.began = min(jump, m.audit.entries[i].at)
 	}
 
-	// Request IDs that expired under the wrong time are gone, so a retry from that period must still
-	// fail as possibly forgotten.
+	// The wrong time made request IDs expire early, and they cannot be brought back. evictedUntil is
+	// raised to cover them, so that a retry of such a request fails as possibly forgotten instead of
+	// being applied a second time.
 	expiredUntil := min(m.now-requestTTL, shift.to)
 	m.requests.evictedUntil = max(shift.past(m.requests.evictedUntil), expiredUntil)
 
+	// The times that the machine stores only once are corrected here. StepRewindTime corrects those
+	// of the records.
 	m.suspension.Since = shift.past(m.suspension.Since)
 	m.expiry.rewind(shift.to)
 	if m.archived.Index != 0 {
@@ -233,8 +243,8 @@ func (c *StepRewindTime) apply(m *Machine) Result {
 	return Result{}
 }
 
-// rewinder corrects the times of one kind of record during a phase. It has either step, or keys and
-// record.
+// rewinder corrects the times of one kind of record during a phase. A kind either sets step and
+// iterates over its records itself, or sets keys and record and lets stepRewindPhase iterate.
 type rewinder struct {
 	phase rewindPhase
 
@@ -242,9 +252,11 @@ type rewinder struct {
 	// other kind shares its phase.
 	step func(m *Machine, c *StepRewindTime) bool
 
-	// keys lists the records to correct, and record corrects one of them. The kinds that share a
-	// phase must not have a key in common.
-	keys   func(m *Machine) []uniqueKey
+	// keys lists the records to correct. The cursor is only a key, so the kinds that share a phase
+	// must not have a key in common.
+	keys func(m *Machine) []uniqueKey
+
+	// record corrects the record with one of those keys.
 	record func(m *Machine, key uniqueKey)
 }
 
@@ -308,7 +320,8 @@ func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
 }
 
 // endTimeRewind ends a rewind whose last step was in the current entry. Leases were refused during
-// the rewind, so it announces every queue that has pending tasks.
+// the rewind, so it announces every queue that has pending tasks, which makes the dispatcher offer
+// them to waiting workers.
 func (m *Machine) endTimeRewind() {
 	if m.timeRewind.phase != rewindDone {
 		return

@@ -1,24 +1,29 @@
 package task
 
-// maxUnreachedText is how much of the reason is kept, in bytes.
+// maxUnreachedText is the maximum length of Unreached.Reason, in bytes.
 const maxUnreachedText = 128
 
-// Unreached describes consecutive leases in which a worker could not pass a task to its handler,
-// for example because an HTTP endpoint responded with 503. Such leases use no attempt, so nothing
-// else distinguishes them from a handler's own snooze. The health of a schedule or queue depends on
-// them, and a worker uses their duration to stop postponing a task.
+// Unreached describes a series of consecutive leases in which a worker could not pass a task to its
+// handler, for example because an HTTP endpoint responded with 503. The worker snoozes such a task,
+// which uses no attempt, so without this record an outage would look like the handler's own snooze.
+//
+// The health of a schedule or queue depends on these series, and a worker uses the duration of a
+// series to decide when to stop postponing the task.
 type Unreached struct {
 	Since  Time   // when the first of the leases ended; 0 if there is none
-	Reason string // of the last lease
+	Reason string // why the latest lease did not reach the handler
 }
 
-// noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the
-// reason.
+// noteUnreached updates a task's Unreached series with the outcome of a lease. A snooze that has a
+// reason in Outcome.Data starts or extends the series. The release of a task that was never started
+// changes nothing, and any other outcome ends the series.
 func (m *Machine) noteUnreached(slot slot, rec *record, outcome *Outcome) {
 	if outcome.Kind == OutcomeUnstarted {
 		return
 	}
 
+	// The queue remembers the newest lease that is known to have reached a handler. A released or
+	// lost lease does not show whether the handler was reached.
 	index := &m.queueOf(rec).unreached
 	if !outcome.isUnreached() && outcome.Kind != OutcomeRelease && outcome.Kind != OutcomeLost {
 		index.reached = max(index.reached, m.tasks.extra(rec).token)

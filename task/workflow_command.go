@@ -16,8 +16,8 @@ import (
 // The two passes must agree: acceptGraph panics if a member is refused. A new reason to refuse a
 // task in acceptFor therefore needs a counterpart in checkMember.
 
-// EnqueueGraph creates a workflow: either all of its tasks or none. Member edges may refer only to
-// earlier tasks, which rules out cycles.
+// EnqueueGraph creates a workflow: either all of its tasks or none. A task may depend on another
+// task of the command through Edge.Member, but only on an earlier one, which rules out cycles.
 //
 // On success, Items[i] = {ID, State}, and the first task's ID is also the workflow's. If a task is
 // refused, there is one item: Other is the task's position, starting at 1, and ID is the
@@ -28,8 +28,9 @@ type EnqueueGraph struct {
 	Tasks []NewTask
 }
 
-// CancelWorkflow has the following Ticks cancel a workflow's unfinished tasks: Items[0] = {ID,
-// Other: their number}. Dead letters are kept.
+// CancelWorkflow starts to cancel a workflow's unfinished tasks, and the following Ticks do the
+// work. Items[0].ID is the workflow's ID, and Items[0].Other is the number of those tasks. Dead
+// letters are kept.
 type CancelWorkflow struct{ ID ID }
 
 func (c *EnqueueGraph) encode(b []byte) []byte {
@@ -87,16 +88,19 @@ func (c *EnqueueGraph) apply(m *Machine) Result {
 // checked as if the earlier ones had been created.
 type graphCheck struct {
 	queues  map[string]struct{}       // the queues to create
-	planned newQueues                 // their number under each quota
+	planned newQueues                 // the number of those queues under each quota
 	added   map[string]quotaUsage     // the additional usage of each queue
 	keys    map[queueNameKey]struct{} // the unique keys that members take
 	parents []ID                      // the tasks outside the graph that members wait for
 
-	// victims has the tasks that members replace through their unique keys. Each item is the refusal
-	// to return if that task turns out to be in parents.
+	// victims has an item for each existing task that a member would replace through its unique key.
+	// No member may depend on such a task, so the item is the refusal to return if the task's ID
+	// turns out to be in parents.
 	victims []Item
 
-	// ending is a schedule whose live tasks are treated as ended, or nil; see wouldAcceptGroup.
+	// ending is a schedule whose live tasks are treated as if they had ended, or nil.
+	// wouldAcceptGroup sets it to learn whether the schedule's next group would fit without those
+	// tasks.
 	ending *schedule
 }
 
@@ -109,7 +113,7 @@ func newGraphCheck() graphCheck {
 	}
 }
 
-// quotaUsage is an amount of a queue's quota.
+// quotaUsage is a number of tasks and their payload bytes, as counted against a queue's limits.
 type quotaUsage struct{ tasks, bytes uint64 }
 
 // queueNameKey identifies a unique key by the name of its queue. A uniqueKey cannot serve, because
@@ -117,7 +121,9 @@ type quotaUsage struct{ tasks, bytes uint64 }
 type queueNameKey struct{ queue, key string }
 
 // checkGraph returns a refusal unless all tasks can be accepted together. It creates nothing, but
-// it may evict idle queues and sweep the holders of unique keys.
+// it is not free of effects. It may evict idle queues to make room for new ones. It may also end
+// the holder of a unique key, if a purge or cancellation that is in progress would end that task
+// anyway.
 func (m *Machine) checkGraph(check *graphCheck, tasks []NewTask) Result {
 	for i := range tasks {
 		item := m.checkMember(check, tasks, i)
@@ -130,8 +136,8 @@ func (m *Machine) checkGraph(check *graphCheck, tasks []NewTask) Result {
 		}
 	}
 
-	// No member may depend on a task that the graph replaces. The two members can come in either
-	// order, so this is known only at the end.
+	// No member may depend on a task that the graph replaces. The member that depends on the task may
+	// come before or after the member that replaces it, so this is known only at the end.
 	for _, victim := range check.victims {
 		if slices.Contains(check.parents, victim.ID) {
 			return Result{Code: DependencyFailed, Items: []Item{victim}}
@@ -246,6 +252,9 @@ func (m *Machine) checkMemberKey(
 		return Item{}, nil
 	}
 
+	// A holder that a purge or cancellation has yet to reach is ended first, so that it does not
+	// block the key. claim then changes nothing: it returns whether the member may take the key, and
+	// the slot of the task that the member would replace.
 	key := makeUniqueKey(queue.number, task.UniqueKey)
 	m.sweepHolder(key, check.parents)
 	conflict, victim, free := m.claim(key, task.UniqueMode)
@@ -276,7 +285,8 @@ func (m *Machine) checkMemberKey(
 func (g *graphCheck) admits(queue *queue, task *NewTask, replaced *record) bool {
 	before := g.added[task.Queue]
 	if replaced != nil {
-		// Any underflow cancels out when admitsMore adds the queue's usage.
+		// These unsigned values may wrap around below zero. That cancels out when admitsMore adds the
+		// queue's current usage, which includes the replaced task.
 		before.tasks--
 		before.bytes -= uint64(replaced.payloadLen)
 	}
@@ -288,8 +298,8 @@ func (g *graphCheck) admits(queue *queue, task *NewTask, replaced *record) bool 
 	return queue == nil || queue.admitsMore(before, len(task.Payload))
 }
 
-// acceptGraph creates the workflow and the tasks of a graph that checkGraph has passed. tick is the
-// zero value unless a schedule creates the graph.
+// acceptGraph creates the workflow and the tasks of a graph that checkGraph has not refused. tick
+// identifies the schedule's tick that creates the graph, and is the zero value for any other graph.
 func (m *Machine) acceptGraph(name string, tasks []NewTask, tick tickRef) Result {
 	workflow := &workflow{
 		id:      m.nextID, // also the ID of the first member
