@@ -10,15 +10,19 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A candidate is a step that the handler passes to First or All instead of running it directly. The
-// caller's goroutine runs drive, which launches each attempt when it is due, and suspends the scope
-// once all candidates wait for a retry. When a candidate loses its race, abandon stops it.
-// race_of_steps.go decides and records the winner.
+// First and All wait for handles, which stand for sleeps, signals, children or steps. A candidate
+// is a step that the handler passes to them as a handle instead of running it directly. A call of
+// First is a race: the first handle to end wins, and the others lose.
+//
+// The caller's goroutine runs drive, which launches each attempt of a candidate when it is due, and
+// suspends the caller's scope once all candidates wait for a retry. When a candidate loses its
+// race, abandon stops it. race_of_steps.go decides and records the winner.
 
 // maxPoll is the maximum interval between polls of a race's other handles while its steps run.
 const maxPoll = time.Second
 
-// errAbandoned ends an attempt of a candidate without a record.
+// errAbandoned ends the attempt of a candidate that has lost its race. Nothing is recorded for that
+// attempt.
 var errAbandoned = errors.New("the step has lost its race")
 
 // candidate is a step that runs when First or All needs it. Each of its attempts is a call of Step
@@ -45,7 +49,8 @@ func Candidate(ctx context.Context, name string, call Func) (Handle, error) {
 	}
 	defer scope.leave()
 
-	// A replay reaches a recorded entry even if the handler never asks for its result.
+	// A recorded step counts as replayed from here on, even if the handler never asks for its result.
+	// claim marks it as reached.
 	j := scope.journal
 	stepKey := key{pb.JournalEntry_step, name}
 	if j.lookup(stepKey) != nil {
@@ -133,6 +138,8 @@ func (c *candidate) launch(parent *scope) {
 			c.end(branch, result)
 		}()
 
+		// A script's context has a Patience, which marks its calls as not coming from a goroutine. This
+		// branch is a goroutine, so the Patience is removed.
 		ctx := context.WithValue(c.ctx, scopeKey{}, branch)
 		result.value, result.err = c.call(WithPatience(ctx, nil))
 		result.returned = true
@@ -172,7 +179,8 @@ func (c *candidate) end(branch *scope, result ending) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	// The backoff is not a wait of the handler unless drive suspends the handler's scope.
+	// An attempt that waits for its backoff has suspended only its own branch. The wait is removed
+	// from the journal's waits, and drive adds it again if it suspends the handler's scope.
 	for w := range j.waits {
 		if c.backoff() != nil && slices.Contains(w.slots, c.backoff()) {
 			delete(j.waits, w)
@@ -188,8 +196,11 @@ func (c *candidate) end(branch *scope, result ending) {
 }
 
 // drive runs the attempts of candidates until done, which is called with mu held, returns true. It
-// suspends the scope if all of them wait for a retry. race, which may be nil, is the servers' race
-// of the other handles, and deadline is the first of their deadlines.
+// suspends the scope if all the candidates wait for a retry.
+//
+// The handles that are not steps, such as sleeps and signals, end on the servers. race is the slot
+// of the entry that ends when the first of them does, or nil. deadline is the earliest of their
+// deadlines, or zero.
 func (s *scope) drive(
 	ctx context.Context,
 	steps []*candidate,
@@ -229,8 +240,9 @@ func (s *scope) drive(
 			continue
 		}
 
-		// While attempts run, the waits are refreshed when the first is due, and at least every
-		// maxPoll. Two refreshes are at least refreshPause apart.
+		// While attempts run, the scope cannot suspend, so the servers are polled for the state of the
+		// waits: when the first is due, and at least every maxPoll. Two polls are at least refreshPause
+		// apart.
 		if latest := polled.Add(maxPoll); next.due.IsZero() || next.due.After(latest) {
 			next.due = latest
 		}
@@ -265,7 +277,9 @@ func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
 	return waits, running
 }
 
-// firstOf is like combine, but the wait can also end during the attempt.
+// firstOf returns a wait that ends no later than the first of several. Unlike combine, it keeps
+// their slots and their earliest due time, so that the wait can be refreshed and end without a
+// suspension.
 func firstOf(waits []wait) wait {
 	first := combine(waits)
 	first.first = true

@@ -16,8 +16,10 @@ import (
 // a name prefix, so that a loop can use their names again. That starts a new iteration of the
 // prefix, which gives those steps new idempotency keys.
 //
-// A replay repeats the saves of earlier attempts. checkpoint_replay.go decides which of them are
-// held in memory instead of being written.
+// A replay runs the handler from the top, so it repeats the saves of earlier attempts. Writing them
+// would set the stored value back to an older one. A save that may be such a repeat is therefore
+// held: it is kept in memory instead of being written. checkpoint_replay.go decides which saves are
+// held, and when a held save is written after all.
 
 // Checkpoint is an entry that can be overwritten.
 type Checkpoint struct {
@@ -28,8 +30,12 @@ type Checkpoint struct {
 	value  []byte         // the last written value, decoded
 	replay *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
 
-	latest     []byte // the value of the latest save, even if it is held
-	saveNumber uint64 // the number of that save; it counts the saves that differed from the one before
+	// latest is the value of the latest save, even if that save is held.
+	latest []byte
+
+	// saveNumber is the number of the latest save. It counts the saves whose value differed from the
+	// one before, and is stored with the value, so that a replay can tell when it has caught up.
+	saveNumber uint64
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
@@ -113,8 +119,9 @@ func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error
 	recorded := j.lookup(c.key).entry()
 	forgotten := j.prepareForget(write, prefixes)
 
-	// An unchanged value keeps its revision, so that the servers do not count it as progress. They
-	// cannot compare encrypted values.
+	// The servers count a new revision as progress of the task, and cannot compare the values
+	// themselves, which may be encrypted. The worker therefore keeps the revision if the value is
+	// unchanged.
 	changed := recorded == nil || !bytes.Equal(value, c.value)
 	write.Revision = recorded.GetRevision()
 	if changed {
@@ -142,8 +149,10 @@ func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error
 // attempt the first.
 func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
-// prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from
-// that to the write. It keeps signals that this attempt has not waited for.
+// prepareForget returns the slots of the entries that a checkpoint's write removes: those whose
+// names start with one of the prefixes, except the checkpoint itself and signals that this attempt
+// has not waited for. It also adds to the write the signals to cancel, and the prefix that starts a
+// new iteration.
 func (j *Journal) prepareForget(write *pb.JournalWrite, prefixes []string) (forgotten []*slot) {
 	if len(prefixes) == 0 {
 		return nil

@@ -23,8 +23,16 @@ import (
 // operation starts with enter or enterLive and ends with leave. None can start once its scope or an
 // ancestor is suspended, or the attempt has ended.
 //
-// Steps are in step.go, waits in suspension.go, the slots that hold entries in slot.go, and the
-// requests to the servers in access.go.
+// The package uses these terms:
+//   - A slot holds what the attempt knows about one name, including its entry (slot.go).
+//   - The handler reaches an entry when it makes the call that has the entry's name.
+//   - A failure is delivered when it is returned to the handler. It is open while a retry of the
+//     task could undo it, and it stands once a replay must return it too (failure.go).
+//   - A wait is parked while it blocks its goroutine, before it suspends its scope (suspension.go).
+//   - Run and Step are the two forms of a step in package steps. The handler sees only the final
+//     failure of Run, but can see every error of the deprecated Step.
+//
+// Steps are in step.go, and the requests to the servers in access.go.
 
 // Limits of the servers.
 const (
@@ -55,7 +63,7 @@ type Warner interface {
 	// message, waits on the same mailbox.
 	WarnOfOlderReceive(mailbox, older, newer string)
 	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total
-	// recorded steps. It gets the first names.
+	// recorded steps. names has the names of the first few of them.
 	WarnOfMissedSteps(names []string, total int)
 
 	// WarnOfCaughtSnooze is called when an attempt suspends although a step has returned a snooze, so
@@ -77,7 +85,8 @@ type Attempt struct {
 	// Warner, which may be nil, is told of a mistake in the handler.
 	Warner Warner
 
-	// Postponer is needed only below feature level 6.
+	// Postponer leaves the task for later if the handler uses something that the servers do not
+	// support yet. It is needed only below feature level 6.
 	Postponer Postponer
 
 	// TraceContext points to the trace context for children, which middleware may change.
@@ -116,65 +125,82 @@ type Journal struct {
 	root     scope
 	loading  sync.Once
 
-	restarted   atomic.Bool // see Restarted
+	restarted   atomic.Bool // a checkpoint has restarted the count of attempts
 	progressed  atomic.Bool // the attempt has recorded a result or a child; see IsLastAttempt
-	startedStep atomic.Bool // see StartedStep
+	startedStep atomic.Bool // the attempt has called the function of a step
 
-	// attemptsLeft is from the results of writes, or 0 before the first. It is written under mu.
+	// attemptsLeft is how many attempts may still fail, as the servers reported in the result of a
+	// write. It is 0 before the first report, and is written under mu.
 	attemptsLeft atomic.Uint32
 
 	// settling is held while failures are written or confirmed, so that no operation starts before
 	// they are durable.
 	settling longlock.Mutex
 
-	// patching is held while a patch is decided, so that concurrent calls get one answer.
+	// patching is held while Patched decides its result, so that concurrent calls get one answer.
 	patching longlock.Mutex
 
 	mu         sync.Mutex // guards what follows, and all scopes and slots
 	slots      map[key]*slot
-	loaded     []slot // the entries that the attempt started with, by number
-	newest     *slot  // the last step or wait among them, or nil
-	iterations map[string]uint32
-	replay     replay
-	turns      turns
+	loaded     []slot             // the entries that the attempt started with, by number
+	newest     *slot              // the last step or wait in loaded, or nil
+	iterations map[string]uint32  // the current iteration of each forgotten name prefix
+	replay     replay             // how far the handler has replayed the journal
+	turns      turns              // returns results to goroutines in their recorded order
 	running    map[*stepCall]bool // the steps whose functions are running or about to
-	waits      map[*wait]bool     // those that are parked, or have suspended their scopes
-	expected   map[key]bool       // see expectWait
-	held       []*Checkpoint      // those with a value that is not written yet
-	working    bool               // the attempt has started something new
-	horizon    uint32             // the highest number of a stored checkpoint that the handler has read
-	missed     []string           // see Missed
-	snoozed    []string           // the steps whose last calls returned a snooze, which is not recorded
-	open       []*failure         // the delivered failures that do not stand yet
-	standing   []*failure
+	waits      map[*wait]bool     // the waits that are parked, or have suspended their scopes
 
-	streamed       uint32        // the number of runs of steps that have opened a stream
-	recorded       bool          // the attempt has recorded work
-	pause          time.Duration // the servers ask for a snooze instead of another step
-	continuesUntil time.Time     // see noteDelay
+	// expected has the entries that are being written, and that the writer will then wait for. A
+	// graceful cancellation identifies waits by entry number, which these entries do not have yet, so
+	// they delay its delivery.
+	expected map[key]bool
+
+	held    []*Checkpoint // checkpoints whose latest save may be only in memory
+	working bool          // the attempt has started something that is not a replay
+
+	// horizon is the highest entry number of a stored checkpoint that the handler has read. The
+	// handler continues from that value, so it may skip the entries before it.
+	horizon uint32
+
+	missed   []string   // the first recorded steps that the handler did not reach
+	snoozed  []string   // the steps whose last calls returned a snooze, which is not recorded
+	open     []*failure // the delivered failures that a retry could still undo
+	standing []*failure // the delivered failures that a replay must return too
+
+	streamed uint32 // the number of runs of steps that have opened a stream
+	recorded bool   // the attempt has written an entry that did not exist yet
+
+	// pause is positive if the servers lack the memory to record another step. The task is then
+	// snoozed for this long instead of starting one.
+	pause time.Duration
+
+	// continuesUntil is the time until which a signal that arrives for a parked wait lets this
+	// attempt continue. After it, the task suspends and resumes through its queue, so that a steady
+	// flow of messages cannot keep one attempt running. noteDelay sets it.
+	continuesUntil time.Time
 
 	cancelRequested bool // a graceful cancellation waits to be delivered
 	cancelDelivered bool
-	warned          bool // see warnOfOlderReceive
+	warned          bool // Warner.WarnOfOlderReceive has been called
 	shields         int  // calls of Shield in progress
 	shieldSuspended bool // a Shield has returned only because its scope is suspended
 
-	// The handler has received a failure of Step, or a failed child or timeout, and may be compensating.
-	sawStepFailure  bool
-	sawOtherFailure bool
+	// After either kind of failure, the handler may be compensating.
+	sawStepFailure  bool // the handler has received a failure of Step
+	sawOtherFailure bool // the handler has received a failed child or a timeout
 
 	active     int           // operations in progress
-	changed    chan struct{} // see changes
+	changed    chan struct{} // closed by notify; nil until changes is called
 	broken     error         // ends the attempt, whatever the handler returns
 	finished   bool
-	panicStack []byte // see PanicStack
+	panicStack []byte // where a panic began that was passed on to the handler's goroutine
 }
 
 // scope is the handler, one branch of Parallel, an attempt of a candidate, or the function of a step.
 type scope struct {
 	journal *Journal
 	parent  *scope
-	group   *group    // set for a branch
+	group   *group    // the call of Parallel, if the scope is one of its branches
 	step    string    // the step whose function this is
 	owner   Goroutine // the goroutine that runs the handler or the branch
 
@@ -182,17 +208,17 @@ type scope struct {
 	try     Try             // set for the function of a step that has its own attempts
 
 	stream   io.WriteCloser // of the step's function, once it has asked for it
-	returned bool           // that function has returned or was abandoned
+	returned bool           // the step's function has returned or was abandoned
 
 	active  int     // operations in progress, including the parked waits
 	started int     // operations so far
 	parked  []*wait // waits that let the scope's other goroutines continue
-	waits   []wait  // the scope is suspended if there are any
-	forked  bool    // one of the waits is not from the owner
-	resumed bool    // the branch has passed a wait
+	waits   []wait  // what the scope is suspended for; empty unless it is suspended
+	forked  bool    // a goroutine other than owner started one of waits
+	resumed bool    // the branch has continued after a wait
 	worked  bool    // the branch has started new work
 
-	polled time.Time // see pollSignals
+	polled time.Time // when the servers were last polled for the signals of parked waits
 }
 
 // scopeKey is the context key of the current scope.
@@ -241,7 +267,8 @@ func (j *Journal) level6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
 // level7 reports whether the servers know the failures of Run, and interrupt running steps.
 func (j *Journal) level7() bool { return j.attempt.Task.GetFeatureLevel() >= 7 }
 
-// patience limits a wait for other branches, so that it does not make the attempt time out.
+// patience returns how long an operation may wait for other branches: at most limit,
+// Attempt.Patience and a third of the time until the attempt times out.
 func (j *Journal) patience(limit time.Duration) time.Duration {
 	if j.attempt.Patience > 0 {
 		limit = min(limit, j.attempt.Patience)
@@ -278,14 +305,18 @@ func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 	return current, len(j.open) > 0, nil
 }
 
-// enter is startOperation for an operation that may depend on earlier failures. It records them,
-// except for that of the step that is being called again.
+// enter is startOperation for an operation that may be the handler's reaction to a failure of Step.
+// It first records the open failures of Step, so that a replay takes the same path. retried is the
+// key of the step that is being called, or the zero key. That step's own failure is not recorded,
+// because the call tries the step again.
 func enter(ctx context.Context, retried key) (*scope, error) {
 	current, unsettled, err := startOperation(ctx)
 	if !unsettled {
 		return current, err
 	}
 
+	// If the scope's own goroutine or script makes this call, it has continued after the failures
+	// that it received, so settle makes those failures stand.
 	var owner *scope
 	if patienceOf(ctx) != nil || current.isOwner(ctx) {
 		owner = current
@@ -310,8 +341,8 @@ func enterLive(ctx context.Context, retried key) (*scope, error) {
 }
 
 // interrupted returns err, the error of an operation whose context is done. If the attempt itself
-// was cancelled, it also ends with err: a handler that logs errors and continues would otherwise
-// skip its remaining steps at a shutdown, and complete. j may be nil.
+// was cancelled, interrupted also makes the attempt end with err. A handler that logs errors and
+// continues would otherwise skip its remaining steps at a shutdown, and complete. j may be nil.
 func (j *Journal) interrupted(err error) error {
 	if j == nil || j.ctx.Err() == nil {
 		return err
@@ -363,7 +394,7 @@ func (j *Journal) changes() <-chan struct{} {
 	return j.changed
 }
 
-// notify closes the channel of changes. The caller holds mu.
+// notify wakes the goroutines that wait on the channel that changes returned. The caller holds mu.
 func (j *Journal) notify() {
 	if j.changed != nil {
 		close(j.changed)
@@ -391,7 +422,9 @@ func Fail(ctx context.Context, err error) error {
 	return err
 }
 
-// requireLevel6 snoozes the task until all servers have been upgraded.
+// requireLevel6 returns nil if the cluster has feature level 6. Otherwise it ends the attempt with
+// a snooze, so that the task waits until all servers have been upgraded. what is the entry that
+// needs the level.
 func (j *Journal) requireLevel6(what key) error {
 	if j.level6() {
 		return nil

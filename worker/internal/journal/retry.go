@@ -18,13 +18,16 @@ import (
 
 // This file retries a step that has a Policy, and records its final failure.
 //
-// While a step waits for a retry, its entry is failed and has the number of the attempt, and there
-// is a sleep that is marked as a backoff, and whose name ends in protocol.RetrySuffix. Older
-// workers and servers know only the name. The write that records the value or the final failure
-// removes the sleep. All SDKs use this form.
+// While a step waits for a retry, the journal has two entries for it. The step's own entry is
+// failed, and has the number of the attempt. The other entry is the backoff: a sleep whose name is
+// the step's name followed by protocol.RetrySuffix, and whose Backoff field is true. Older workers
+// and servers do not set that field, and recognize the sleep only by its name.
+//
+// The write that records the step's value or final failure removes the sleep, so a failed step
+// without a backoff has failed for good. All SDKs use this form.
 
-// attemptPrefix starts the error below feature level 8, where an entry has no field for the number
-// of the attempt.
+// attemptPrefix starts the recorded error message below levelAttempts, where an entry has no field
+// for the number of the attempt.
 const attemptPrefix = "attempt %d failed: "
 
 // levelAttempts is the feature level from which a write has the number of the attempt.
@@ -43,8 +46,8 @@ type Policy func(attempt int, err error) (retry bool, backoff, requested time.Du
 // retryKey returns the key of the sleep that is a step's backoff.
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + protocol.RetrySuffix} }
 
-// backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a
-// backoff if its name says so. The caller holds mu.
+// backoffOf returns the sleep before a step's next attempt, or nil. If the sleep's Backoff field is
+// unset, its name alone makes it a backoff. The caller holds mu.
 func (j *Journal) backoffOf(step string) *slot {
 	sleep := j.slots[retryKey(step)]
 	entry := sleep.entry()
@@ -57,7 +60,8 @@ func (j *Journal) backoffOf(step string) *slot {
 	return sleep
 }
 
-// backoff is backoffOf for a step that the handler has reached.
+// backoff returns the sleep before the step's next attempt, or nil. It also marks the sleep as
+// reached by the replay, because the handler has called its step.
 func (c *stepCall) backoff() *slot {
 	if c.Policy == nil {
 		return nil
@@ -73,11 +77,16 @@ func (c *stepCall) backoff() *slot {
 	return sleep
 }
 
-// errRetryDue means that a step's backoff has ended during the attempt.
+// errRetryDue means that a step's backoff has ended without a suspension of the task, so that Step
+// calls the function again. The handler never sees it.
 var errRetryDue = errors.New("the step runs again")
 
-// awaitRetry returns nil if the step is due to run again. Only Run calls its function twice in one
-// attempt, and not for a script, whose command has consumed its input.
+// awaitRetry waits for a step's backoff. It returns nil if the step is due to run again, and
+// otherwise the error for the handler, usually ErrSuspended.
+//
+// A wait with a due time can end while other branches keep the task running, and the step's
+// function is then called a second time in the same attempt of the task. Only Run allows that, and
+// not for a script's step, whose command has already consumed its input.
 func (c *stepCall) awaitRetry(backoff *slot) error {
 	var due time.Time
 	if c.Run && patienceOf(c.ctx) == nil {
@@ -105,8 +114,9 @@ func (c *stepCall) failedAttempts() int {
 	return attempts
 }
 
-// failAttempt records the error of a step that has a policy, and returns the error for the handler.
-// late means that the task's timeout is nearly used up.
+// failAttempt records the error of a step that has a policy. It returns errRetryDue if the next
+// attempt may start, and otherwise the error for the handler. late means that the function was
+// stopped because the task's timeout is nearly used up.
 func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	j := c.journal
 	stepKey := c.slot.key
@@ -119,7 +129,8 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 		return c.giveUp(cause, run, late)
 	}
 
-	// The sleep is written first, because a failure without it is final.
+	// The sleep is written before the failure. If the worker died between the two writes in the other
+	// order, a replay would find a failure without a backoff, and take it as final.
 	sleepKey := retryKey(stepKey.name)
 	stopExpecting := j.expectWait(sleepKey)
 	defer stopExpecting()
@@ -155,13 +166,14 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	return cmp.Or(c.awaitRetry(c.backoff()), errRetryDue)
 }
 
-// giveUp records the final failure of a step, and returns the error for the handler. late is as for
-// failAttempt.
+// giveUp records the final failure of a step, and returns the error for the handler. late means
+// that the task's timeout is nearly used up.
 func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	j := c.journal
+	// reopen says what makes the failed step run again: normally only an operator's retry of the
+	// task. But a handler that has cancelled the step may fail for another reason, and the task's
+	// automatic retry then needs the step to run again too.
 	reopen := pb.JournalWrite_by_operator
-	// A handler that has cancelled the step may fail for another reason, and the task's retry then
-	// needs the step to run again.
 	if run.detail.Cancelled {
 		reopen = pb.JournalWrite_by_retry
 	}
@@ -239,7 +251,8 @@ func plainFailureOf(err error) (plain *plainFailure) {
 	return plain
 }
 
-// shrink removes the details, or else the code.
+// shrink makes a failure that is too large to record smaller. The first call removes the details,
+// and a call without details removes the code.
 func (f *plainFailure) shrink() {
 	if f.Details == nil {
 		f.Code = ""

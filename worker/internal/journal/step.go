@@ -12,12 +12,15 @@ import (
 )
 
 // A step runs a function and records its value, so that a replay returns the value without running
-// the function again. Step returns a recorded value itself, and replayFailure a recorded failure.
-// Otherwise run makes an attempt: admit decides whether the function may start, and failed what its
-// error means for the handler.
+// the function again. If the journal already has the step's value or failure, Step returns that.
+// Otherwise stepCall.run makes an attempt: stepCall.admit decides whether the function may start,
+// and stepCall.failed decides what an error of the function means for the handler.
 //
-// The retries of a step are in retry.go, and the rules for failures that the handler has seen in
-// failure.go.
+// Before a concurrent branch receives a result, takeTurn lets the other branches receive the
+// results that ended earlier, so that the first run and a replay see them in the same order.
+//
+// A failure that the handler has seen is open while a retry of the task could undo it, and stands
+// once a replay must return it too. failure.go has those rules, and retry.go the retries of a step.
 
 // Options configure a step.
 type Options struct {
@@ -67,6 +70,8 @@ func Step(ctx context.Context, name string, options Options, fn Func) ([]byte, e
 		return j.value(entry)
 	}
 
+	// The handler may be calling a step again that failed or snoozed earlier in this attempt. This
+	// call replaces that result.
 	call := &stepCall{scope: scope, Options: options, ctx: ctx, slot: slot}
 	j.supersede(slot)
 	j.setSnoozed(name, false)
@@ -90,6 +95,7 @@ func (c *stepCall) replayFailure() error {
 
 	switch {
 	case entry.GetInterrupted() || backoff.entry().GetInterrupted():
+		// A graceful cancellation was delivered at this step, so every replay delivers it here too.
 		c.takeTurn(c.ctx, c.slot)
 		return j.deliverCancellation(c.slot.key)
 	case entry == nil:
@@ -97,7 +103,8 @@ func (c *stepCall) replayFailure() error {
 	case backoff != nil:
 		return c.awaitRetry(backoff)
 	case c.Run && entry.GetRun() && entry.GetReopened():
-		// The failure would stand if the handler had started anything after receiving it.
+		// A retry of the task has reopened the failure, so the step runs again. That is safe: if the
+		// handler had started anything after receiving the failure, the failure would stand instead.
 		return c.reopen()
 	}
 
@@ -112,7 +119,9 @@ func (c *stepCall) replayFailure() error {
 	return c.deliverRun(entry, detail)
 }
 
-// awaitFailure returns when a recorded failure is due.
+// awaitFailure returns when a replay may deliver a recorded failure. If the handler had cancelled
+// the step, it first gives the handler time to do so again, so that errors arrive in their original
+// order.
 func (c *stepCall) awaitFailure(entry *pb.JournalEntry, detail detail) {
 	if detail.Cancelled {
 		c.awaitCancellation(entry, detail)
@@ -167,9 +176,10 @@ func (c *stepCall) admit(inner context.Context) error {
 		return j.fail(&pauseError{pause, cause})
 	}
 
-	// If the task's timeout limits the step and half of it has passed, the step starts after a
-	// suspension, with a new timeout. The attempt must have recorded work, or it could suspend here
-	// forever.
+	// A step that starts late gets only the rest of the task's timeout. If that is its limit and less
+	// than half of the timeout is left, the task suspends and resumes at once, and the step starts
+	// with a whole timeout. This requires that the attempt has recorded something, or a handler that
+	// is slow to reach the step would suspend here forever.
 	if recorded && j.limitOf(c.Options).ofTask && time.Until(j.deadline) < j.timeout()/2 {
 		return c.suspend(c.ctx, yield)
 	}
@@ -181,6 +191,10 @@ func (c *stepCall) admit(inner context.Context) error {
 func (c *stepCall) run(fn Func) ([]byte, error) {
 	j := c.journal
 	name := c.slot.name
+
+	// The function gets a scope of its own, in which startOperation refuses nested steps. Its context
+	// is detached, so that another goroutine's suspension does not cancel it, and the step is
+	// registered as running, so that a graceful cancellation can stop it.
 	own := &scope{journal: j, step: name, try: c.try()}
 	defer own.endStream()
 	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, own))
@@ -204,15 +218,22 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	own.endStream()
 	c.endRunning()
 
+	// A candidate that has lost its race records nothing.
 	if c.abandon != nil && wraps(err, errAbandoned) {
 		return nil, err
 	}
+
+	// The function has succeeded, but its value cannot be encoded.
 	if cause := unencodable(err); cause != nil {
 		return nil, c.unstored(&permanentError{cause}, begin)
 	}
+
+	// The function cannot end before a wait does. Nothing is recorded, so a replay runs it again.
 	if wraps(err, ErrStalled) {
 		return nil, err
 	}
+
+	// A graceful cancellation has stopped the function, so the error is not a failure of the step.
 	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
 		return nil, cmp.Or(c.interrupt(true /* stopped */), err)
 	}
@@ -229,8 +250,9 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	return value, nil
 }
 
-// failed returns the handler's error for the error of the step's function. cancelled means that its
-// context was cancelled, and late that it has used up the task's timeout.
+// failed handles an error of the step's function, and returns the error for the handler, or
+// errRetryDue. cancelled means that the function's context was cancelled. late means that the
+// function was stopped because the task's timeout is nearly used up.
 func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) error {
 	j := c.journal
 	j.mu.Lock()
@@ -248,6 +270,9 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	run := newRun(err, begin)
 	run.detail.Cancelled = cancelled
 	run.detail.Calls = c.slot.failures + 1
+
+	// A step that snoozes leaves no entry, but it may have begun to compensate for earlier failures,
+	// so those failures must stand.
 	if run.snoozed {
 		j.setSnoozed(c.slot.name, true)
 		if err := j.confirmBefore(begin); err != nil {
@@ -259,6 +284,9 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	case c.Run && cancelled:
 		return c.giveUp(err, run, false /* late */)
 	case c.Policy == nil || cancelled:
+		// The step is not retried, so the handler gets the error at once. The failure is written later,
+		// because the handler may still call the step again. If another goroutine is waiting, the write
+		// cannot be put off: a replay would put a wait that ends meanwhile before the failure.
 		err = c.deliver(&failure{err: err, unwritten: run}, false /* final */)
 		if cancelled || run.snoozed {
 			return err
@@ -271,8 +299,8 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	return c.failAttempt(err, run, late)
 }
 
-// deliver notes a failure that the handler is about to see, and returns its error. Unless it is
-// final, the step can be called again.
+// deliver notes a failure that the handler is about to see, and returns its error. Unless final is
+// set, the handler may call the step again in this attempt.
 func (c *stepCall) deliver(failure *failure, final bool) error {
 	j := c.journal
 	failure.slot = c.slot

@@ -18,13 +18,19 @@ import (
 //
 // Other goroutines of the handler may still be working, so a wait has two stages. It is first
 // parked: its goroutine blocks while the others continue, and the wait may end meanwhile. Once they
-// are waiting too or seem to be done, the scope is suspended with all its parked waits. Suspension
-// combines the waits of the root scope for the servers.
+// are waiting too or seem to be done, the scope is suspended with all its parked waits.
+// Journal.Suspension combines the waits of the root scope for the servers.
+//
+// The journal sees only operations, such as steps and waits. It cannot tell whether a goroutine
+// outside an operation is working or has ended, so it gives such goroutines a grace period. A
+// scope's owner is the goroutine that runs its handler or branch. To refresh a wait is to ask the
+// servers for the current state of its entries.
 
 const (
 	// parkPoll is how often a parked wait checks for work outside operations.
 	parkPoll = 20 * time.Millisecond
-	// refreshPause is the pause after a refresh that came before the deadline on the servers' clock.
+	// refreshPause is the minimum time between two refreshes of a wait. A refresh can come too early,
+	// because the servers' clock decides when a deadline has passed.
 	refreshPause = 100 * time.Millisecond
 	// goroutineGrace is how long a wait lets other goroutines work outside operations.
 	goroutineGrace = 500 * time.Millisecond
@@ -39,7 +45,9 @@ type Patience func() time.Duration
 
 type patienceKey struct{}
 
-// WithPatience returns a context for the operations of a branch that is not a goroutine.
+// WithPatience returns a context for the operations of a branch that is not a goroutine, such as a
+// command of a script that package exec runs. Only the caller knows whether the script's other
+// commands are working, and it reports that through patience.
 func WithPatience(ctx context.Context, patience Patience) context.Context {
 	return context.WithValue(ctx, patienceKey{}, patience)
 }
@@ -76,12 +84,14 @@ func CurrentGoroutine() Goroutine {
 	text := bytes.TrimPrefix(buffer[:size], []byte("goroutine "))
 	text, _, _ = bytes.Cut(text, []byte(" "))
 
-	// If the format changes, all goroutines get the ID 0, and failures stand.
+	// If the format changes, all goroutines get the ID 0. Every caller then counts as its scope's
+	// owner, so a failure of Step stands as soon as any goroutine starts another operation.
 	id, _ := strconv.ParseUint(string(text), 10, 64)
 	return Goroutine(id)
 }
 
-// patienceOf returns nil unless the caller is a command of a script.
+// patienceOf returns the Patience that WithPatience has stored in ctx. It is nil unless the caller
+// is a command of a script.
 func patienceOf(ctx context.Context) Patience {
 	patience, _ := ctx.Value(patienceKey{}).(Patience)
 	return patience
@@ -92,17 +102,20 @@ func (s *scope) isOwner(ctx context.Context) bool {
 	return patienceOf(ctx) == nil && CurrentGoroutine() == s.owner
 }
 
-// wait is a request to suspend until all of some entries are ready, or the first.
+// wait is a request to suspend until all of some entries are ready, or until the first of them is.
 type wait struct {
-	numbers  []uint32 // the entries
-	first    bool     // the wait ends with the first of them
-	forked   bool     // it is not from the scope's owner
-	shielded bool     // see Shield
-	inShield bool     // a Shield has been in progress since it began
+	numbers  []uint32 // the numbers of the entries
+	first    bool     // the wait ends when the first entry is ready
+	forked   bool     // a goroutine other than the scope's owner started the wait
+	shielded bool     // the wait suspended a Shield, so a graceful cancellation must not end it
+	inShield bool     // a Shield has been in progress ever since the wait began
 
-	// If due is set, the slots are ready at that time. The wait then ends if it is still parked.
+	// slots holds the entries, so that the wait can be refreshed.
 	slots []*slot
-	due   time.Time
+
+	// due is the time by which the entries will be ready, or zero. A wait that is still parked then
+	// ends without a suspension.
+	due time.Time
 }
 
 // deadlineOf returns the deadline of a slot's entry, or the zero time.
@@ -113,8 +126,9 @@ func deadlineOf(slot *slot) time.Time {
 	return time.Time{}
 }
 
-// waitFor returns nil if all slots are ready, or become ready while other branches work. due is
-// when they will be at the latest, or zero.
+// waitFor returns nil if all slots are ready, or become ready while other branches work. Otherwise
+// it suspends the scope and returns ErrSuspended. due is the time by which the slots will be ready,
+// or zero.
 func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) error {
 	wait := wait{due: due}
 	for _, slot := range slots {
@@ -129,15 +143,17 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 		return nil
 	}
 
-	// A Step may have failed while the entries were written.
+	// A Step in another goroutine may have failed while the entries were written. Its failure is
+	// recorded before the attempt can end.
 	if err := s.journal.settle(nil, key{}); err != nil {
 		return err
 	}
 	return s.suspend(ctx, wait)
 }
 
-// refresh fetches the current state of a due wait's pending entries by repeating their writes. It
-// reports whether the wait is over.
+// refresh fetches the current state of a wait's pending entries, if the wait has a due time. It
+// repeats the writes that created the entries, to which the servers respond with the existing
+// entries. It reports whether the wait is over.
 func (j *Journal) refresh(wait *wait) (ready bool) {
 	j.settling.Lock()
 	defer j.settling.Unlock()
@@ -170,13 +186,14 @@ func (j *Journal) refresh(wait *wait) (ready bool) {
 	return !slices.ContainsFunc(wait.slots, func(s *slot) bool { return pending(s.entry()) })
 }
 
-// yield waits for an entry that does not exist, so the task resumes at once, with a new timeout.
+// yield is a wait that ends the attempt without delaying the task. It names an entry that does not
+// exist, so the servers resume the task at once, with a new timeout.
 var yield = wait{numbers: []uint32{math.MaxUint32}}
 
 // suspend suspends the scope, which stops all its goroutines at their next operation. It first
-// parks the caller until they are waiting too or seem to be done, so that a wait does not starve
-// them or hide their errors. It returns nil if the wait ends meanwhile. The caller has entered an
-// operation.
+// parks the caller until the other goroutines are waiting too or seem to be done, so that one wait
+// does not keep them from working or hide their errors. It returns nil if the wait ends meanwhile.
+// The caller has entered an operation.
 func (s *scope) suspend(ctx context.Context, w wait) error {
 	j := s.journal
 	owner := s.isOwner(ctx)
@@ -211,6 +228,7 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 		// The handler itself has cancelled the wait.
 		err = interruption(ctx)
 	case err == nil && !ready, errors.Is(err, ErrSuspended):
+		// The wait is not over, or this scope or an ancestor is already suspended.
 		s.unpark()
 		return ErrSuspended
 	}
@@ -230,8 +248,10 @@ func (s *scope) unpark() {
 	s.journal.notify()
 }
 
-// park blocks while other goroutines of the scope are working, or other branches of Parallel if the
-// wait has a deadline. It reports whether the wait has ended, and the attempt may continue.
+// park blocks while other goroutines of the scope are working. A wait that has a due time also
+// blocks while other branches of Parallel are working. owner means that the caller is the scope's
+// owner. park returns true if the wait has ended and the attempt may continue, and false if the
+// caller should stop waiting.
 func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 	j := s.journal
 	begin := time.Now()
@@ -247,6 +267,8 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 	for ctx.Err() == nil {
 		stalled := countStalls(ctx)
 
+		// The scope is busy while it has an operation that is neither parked nor stalled behind a wait.
+		// The idle period starts over whenever the scope is busy or has started an operation.
 		j.mu.Lock()
 		busy := s.active > len(s.parked)+stalled
 		refused := s.refusal() != nil
@@ -280,6 +302,8 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 			j.noteDelay(delay)
 		}
 
+		// Ask the servers whether the wait has ended: when it is due, and periodically for signals
+		// while the scope is idle.
 		if due {
 			refreshed = time.Now()
 			ready := j.refresh(wait)
@@ -304,9 +328,10 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 	return false
 }
 
-// needsRefresh reports whether a wait with a deadline should be refreshed: a result that is no
-// earlier than the deadline has been seen, or the deadline has passed on the worker's clock and
-// refreshPause has passed since the last refresh. The caller holds mu.
+// needsRefresh reports whether a wait with a due time should be refreshed. That is so if the time
+// of another result shows that the servers' clock has reached the due time. It is also so if the
+// worker's clock has passed the due time, and the last refresh was more than refreshPause ago. The
+// caller holds mu.
 func (j *Journal) needsRefresh(w *wait, refreshed time.Time) bool {
 	if !w.due.After(j.turns.now) {
 		return true
@@ -314,7 +339,9 @@ func (j *Journal) needsRefresh(w *wait, refreshed time.Time) bool {
 	return time.Now().After(w.due) && time.Since(refreshed) > refreshPause
 }
 
-// postpone keeps a wait whose refresh has failed from holding up the results that follow its deadline.
+// postpone moves the due time of a wait that a refresh has not ended. Results that ended after a
+// parked wait's due time are withheld until the wait returns, because a replay returns the wait
+// first. Without the move, a failing refresh would withhold them indefinitely.
 func (j *Journal) postpone(w *wait) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -327,7 +354,8 @@ func (j *Journal) postpone(w *wait) {
 // hasWorkingSibling reports whether another branch of Parallel has neither returned nor parked. The
 // caller is parked, and holds mu.
 func (s *scope) hasWorkingSibling() bool {
-	// The caller counts as running in each enclosing group, but not in its innermost one.
+	// Parking has removed the caller from the running count of its innermost group, but its ancestors
+	// still count in each enclosing group. own is the caller's share of the count.
 	for own := 0; s.group != nil; s, own = s.parent, 1 {
 		if s.group.running > own {
 			return true
@@ -363,8 +391,8 @@ func combine(waits []wait) wait {
 		if w.first {
 			numbers = append(numbers, w.numbers...)
 		} else {
-			// The wait lasts at least as long as any one of its entries, and naming all of them would
-			// resume the task for each.
+			// This wait needs all its entries, so it lasts at least as long as any one of them. Only one
+			// is named, because the combined wait would resume the task for each entry that it names.
 			numbers = append(numbers, w.numbers[len(w.numbers)-1])
 		}
 	}
