@@ -29,38 +29,46 @@ type lease struct {
 	state    leaseState
 	received time.Time
 
-	handlerTime time.Duration // pace.handlerTime when the task was received
-	began       time.Time     // when the handler was allowed to start, or zero
+	// handlerTime is the total time for which the worker's handlers had run when the task was received.
+	handlerTime time.Duration
+	began       time.Time // when the handler was allowed to start, or zero
 
 	cancel    context.CancelCauseFunc // cancels the context of the running handler
 	cause     error                   // the reason that the lease is gone
 	startSent bool                    // the start has been reported to the servers
 	stopping  bool                    // the handler was asked to stop
 
-	// replaced is set if the outcome must not be replaced by a failure, or by another one, when the
-	// servers reject it as invalid.
+	// replaced limits the reaction to an outcome that the servers reject as invalid. The worker
+	// normally sends a permanent failure in its place, but not if replaced is set: either it has
+	// already done so, or the rejection may be meant for an earlier lease with the same token.
 	replaced bool
+
 	// givenUp is set if the handler's context was cancelled because the session TTL passed without a
 	// response from the servers.
 	givenUp bool
 
 	ran atomic.Bool // the handler has been called
 
-	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler
-	// need not wait. take sets it once.
+	// confirmed is closed when the leader has acknowledged the task's start. Some handlers wait for
+	// that, so that the servers know of the start even if the handler crashes the worker. It is nil
+	// if the handler need not wait. leaseTable.take sets it once.
 	confirmed   chan struct{}
-	unconfirmed bool // confirmed is still open
-	stuck       bool // the handler ignores its timeout, and its goroutine has been replaced
+	unconfirmed bool // the confirmed channel exists and is still open
+
+	stuck bool // the handler ignores its timeout, and its goroutine has been replaced
 
 	// The handler's latest progress report.
 	percent        uint32
 	message        string
 	progressUnsent bool // percent and message have not been sent yet
 
-	journal     journal.Journal   // has its own mutex
-	codec       journalCodec      // set before the handler starts
-	goroutine   journal.Goroutine // runs the handler, and is the only one to use this field
-	shortResult []byte            // see RawTask; set before the lease ends
+	journal   journal.Journal   // has its own mutex
+	codec     journalCodec      // set before the handler starts
+	goroutine journal.Goroutine // runs the handler, and is the only one to use this field
+
+	// shortResult is the result cut to MaxResultBytes, which is sent if the servers refuse the whole
+	// result. It is nil if the result must not be cut, and is set before the lease ends.
+	shortResult []byte
 
 	outcome rowlockv1.Outcome // the outcome to send, once the lease has ended
 }
@@ -75,6 +83,8 @@ func (l *lease) end(outcome Outcome) {
 	l.outcome.MissedSteps = l.journal.Missed()
 	l.outcome.Unstarted = false
 
+	// A task that allows only one worker death must not run again after the worker lost contact and
+	// cancelled its handler, so any outcome but completion is reported as a crash.
 	if l.diesWith(outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Crashed{Crashed: lostContact}
 		return
@@ -101,7 +111,8 @@ func (l *lease) end(outcome Outcome) {
 	}
 }
 
-// canUndo reports whether the servers undo the lease if it is released as unstarted.
+// canUndo reports whether the servers support the release of a lease as unstarted, which returns
+// the task to its queue as if it had not been leased.
 func (l *lease) canUndo() bool { return l.given.GetFeatureLevel() >= protocol.LevelUnstarted }
 
 // reportProgress stores the task's progress until it is sent.
@@ -122,7 +133,7 @@ func (l *lease) reportProgress(percent int, message string) {
 	table.wakeSender()
 }
 
-// held returns the lease's entry in the list of held leases.
+// held describes the lease for the list in which the worker tells the servers which leases it has.
 func (l *lease) held() *rowlockv1.HeldLease {
 	return &rowlockv1.HeldLease{
 		TaskId:  l.given.GetId(),

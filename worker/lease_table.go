@@ -17,10 +17,11 @@ import (
 
 // A lease passes through the table in this order: receive queues it, take gives it to a handler,
 // finish stores its outcome for sending, and acknowledge removes it. The servers can interrupt that
-// with revoke, stop or refuse.
+// sequence: revoke ends a lease, stop asks its handler to return, and refuse handles a rejected
+// outcome.
 //
-// The states of a lease are in lease.go, the data that waits to be sent in outbox.go, and the
-// connection to the servers in link.go.
+// The link (link.go) is the worker's connection to the servers. The states of a lease are in
+// lease.go, and the data that waits to be sent is in outbox.go.
 
 // leaseTable holds each of a worker's leases from its arrival until its outcome is acknowledged or
 // the servers revoke it. Handlers take tasks from the table and store outcomes in it. The link
@@ -37,29 +38,31 @@ type leaseTable struct {
 
 	mu     sync.Mutex        // guards what follows, and the leases
 	leases map[uint64]*lease // by token
-	digest uint64
+	digest uint64            // sent in heartbeats, so that the servers can compare it with their leases
 
 	running        map[string]*lease // by task ID, until the handler returns
-	confirm        confirmations
-	startHandler   func() // starts a handler goroutine; called with mu held
-	onTooManyStuck func() // stops the worker; called with mu held
+	confirm        confirmations     // the starts that the leader must acknowledge before their handlers run
+	startHandler   func()            // starts a handler goroutine; called with mu held
+	onTooManyStuck func()            // stops the worker; called with mu held
 
 	queue  fifo      // leases that are waiting for a handler
 	work   sync.Cond // signalled when the queue has a lease or the table is closed
 	counts handlerCounts
-	out    outbox
+	out    outbox // what the link has yet to send
 	stats  Stats
-	pause  pause
+	pause  pause // set while the worker starts no tasks except probes
 
-	pace     pace
-	review   *time.Timer // fires when returnOverdue is due
-	reviewAt time.Time   // zero if no review is due
+	pace     pace        // measures the handlers, to decide how many tasks to prefetch
+	review   *time.Timer // fires when prefetched tasks may have waited too long
+	reviewAt time.Time   // when review fires; zero if no review is due
 
-	holding map[fairKey]*lease // for each key, the latest lease whose unacknowledged outcome holds it
+	// holding has, for each fair key, the latest lease whose outcome asks the servers to hold the key
+	// and is not acknowledged yet. Tasks of that key that arrive meanwhile are released.
+	holding map[fairKey]*lease
 
 	remaining    int       // the number of tasks that may still start; negative means unlimited
 	onTaskLimit  func()    // called with mu held when remaining reaches 0
-	watched      bool      // awaitIdle uses change, even though the worker is not draining
+	watched      bool      // awaitIdle waits on change, although the worker is not draining
 	draining     bool      // the worker accepts no more tasks
 	closed       bool      // the handler goroutines must exit
 	disconnected bool      // the worker will not connect again
@@ -148,7 +151,8 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 		lt.digest ^= leaseDigest(task.GetToken())
 
 		if reissued {
-			// A refusal names only the token, so it may be meant for the earlier outcome.
+			// A refusal names only the token, so it may be meant for the earlier lease's outcome. Setting
+			// replaced keeps such a refusal from failing this task.
 			lease.replaced = true
 			lt.settle(lease, Outcome{Kind: Released})
 			lt.wakeSender()
@@ -171,17 +175,20 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	}
 }
 
-// reclaim reports whether a new lease could be confused with an earlier one that has the same
-// token, and treats the earlier one as lost. A cluster that starts from copied directories issues
-// tokens again. The caller holds mu, and must release the new lease, so that its task returns with
-// another token.
+// reclaim reports whether a new lease has the same token as an earlier one that the worker still
+// has or is still running. That happens when a cluster starts from copied data directories, and so
+// issues tokens again. The earlier lease is treated as lost.
+//
+// If reclaim returns true, the caller must release the new lease, so that its task returns with
+// another token. The caller holds mu.
 func (lt *leaseTable) reclaim(task *rowlockv1.LeasedTask) bool {
 	earlier := lt.leases[task.GetToken()]
 	switch {
 	case earlier == nil && lt.counts.stray+lt.stats.Stuck == 0:
 		return false
 	case earlier == nil:
-		// The servers would accept the writes of a stray handler of the same task.
+		// The earlier lease is gone, but its handler may still be running. If it runs the same task
+		// under the same token, the servers would accept its writes as those of the new lease.
 		stray := lt.running[task.GetId()]
 		return stray != nil && stray.given.GetToken() == task.GetToken()
 	case earlier.state == leaseEnded:
@@ -213,11 +220,15 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 		if lease.state != leaseQueued {
 			continue
 		}
+
+		// The task goes back to the servers if its previous attempt is still running here, or if the
+		// worker is paused.
 		returned := lt.snoozeIfRunning(lease) || lt.releaseIfPaused(lease)
 		if returned {
 			continue
 		}
 
+		// A handler that must wait for the leader to confirm its start is not timed yet.
 		lt.running[lease.given.GetId()] = lease
 		lease.unconfirmed = lt.confirm.needed(lease)
 		if lease.unconfirmed {
@@ -421,9 +432,9 @@ func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
 }
 
 // replaceOutcome queues another outcome in place of one that the servers rejected as invalid, and
-// reports whether it did. An oversized result is replaced by its short form if it has one.
-// Otherwise the task fails permanently with the servers' message, unless lease.replaced forbids
-// that. The caller holds mu, and releases it with unlock.
+// reports whether it did. An oversized result is replaced by lease.shortResult if there is one.
+// Otherwise the task fails permanently with the servers' message, unless lease.replaced is set. The
+// caller holds mu, and releases it with unlock.
 func (lt *leaseTable) replaceOutcome(lease *lease, message string) bool {
 	switch {
 	case len(lease.outcome.GetCompleted()) > MaxResultBytes && lease.shortResult != nil:
@@ -507,11 +518,11 @@ func (lt *leaseTable) forget(lease *lease, cause error) {
 	}
 
 	lt.counts.stray++
-	lt.wakeSender() // the capacity has dropped by one
+	lt.wakeSender() // a stray handler occupies a goroutine, so the worker's capacity has dropped
 }
 
-// countLost counts the loss of a lease, unless it was counted when the worker gave the lease up.
-// The caller holds mu.
+// countLost counts the loss of a lease in the statistics. A lease that the worker gave up, because
+// the servers did not respond for the session's TTL, was already counted then. The caller holds mu.
 func (lt *leaseTable) countLost(lease *lease) {
 	if !lease.givenUp {
 		lt.stats.Lost++
@@ -530,8 +541,9 @@ func (lt *leaseTable) sorted() []*lease {
 	return all
 }
 
-// stop asks handlers to return. Their leases last until they do, so that a task that is waiting for
-// them cannot start early. Tasks that have not started are released.
+// stop asks handlers to return, because the next tick of their schedule replaces their tasks. Each
+// lease lasts until its handler returns, so that the next task cannot start while the old one is
+// running. Tasks that have not started are released.
 func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	if len(requests) == 0 {
 		return
@@ -556,7 +568,8 @@ func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	}
 }
 
-// requestCancellations passes graceful cancellations to the steps of their attempts.
+// requestCancellations tells the journals of the given leases that their tasks are being cancelled
+// gracefully. Each journal delivers the cancellation to its handler as the error of a step or wait.
 func (lt *leaseTable) requestCancellations(leases []*rowlockv1.HeldLease) {
 	for _, held := range leases {
 		lt.mu.Lock()

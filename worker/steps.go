@@ -44,8 +44,9 @@ func (l *lease) LogStepFailure(step string, attempt int, message string, last bo
 		"step", step, "step_attempt", attempt, "for_good", last)
 }
 
-// journalCodec handles an undecodable journal value in the same way as coder handles an undecodable
-// payload.
+// journalCodec encodes and decodes the values in one task's journal. A value that cannot be decoded
+// is treated like such a payload: the task is snoozed if another worker may be able to decode it,
+// for example one that has the missing key.
 type journalCodec struct {
 	*coder
 	task *RawTask

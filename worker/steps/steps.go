@@ -33,9 +33,10 @@ var (
 	// ErrStepTimeout means that the function of a step exceeded its Timeout.
 	ErrStepTimeout = journal.ErrStepTimeout
 
-	// ErrTaskCancelled is a graceful cancellation. The steps and waits in progress return it, or else
-	// the next one, also at every replay. Later calls work normally, so that the handler can
-	// compensate and then return it. See client.Client.CancelGracefully.
+	// ErrTaskCancelled is a graceful cancellation. The steps and waits that are in progress return
+	// it. If there are none, the next step or wait does. Every replay returns it from the same calls.
+	// Later calls work normally, so that the handler can compensate and then return the error. See
+	// client.Client.CancelGracefully.
 	ErrTaskCancelled = journal.ErrTaskCancelled
 )
 
@@ -46,8 +47,8 @@ type (
 	//   - Name is the step's name, and Message is the error's text.
 	//   - Type is the first exported type in the error's chain, such as "net.OpError".
 	//   - Code is the result of the method ErrorCode() string, if an error in the chain has it.
-	//   - Details is the JSON of the result of the method ErrorDetails() any, likewise. It is empty
-	//     if that exceeds 16 KiB.
+	//   - Details is the JSON of the result of the method ErrorDetails() any, if an error in the chain
+	//     has it. Details is empty if the JSON exceeds 16 KiB.
 	StepFailedError = journal.StepFailedError
 
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's
@@ -83,8 +84,8 @@ func Exec(
 	return do(ctx, name, fn, optionsOf(ctx, true /* run */, options))
 }
 
-// Step is like Run, but returns every error of fn unless it has MaxAttempts. The reference for
-// durable steps has its rules.
+// Step is like Run, but unless it has the option MaxAttempts, it does not retry fn, and returns
+// every error of fn to the handler. The reference for durable steps has its rules.
 //
 // Deprecated: Use Run, whose failures do not depend on what the handler does next.
 func Step[T any](
@@ -147,22 +148,24 @@ func do(
 	return err
 }
 
-// Patched reports whether the task takes the new path of a change to its handler. It returns false
-// if the task has already passed this place: its journal has entries that the handler created, and
-// that this attempt has not reached yet. The answer is recorded, so every later call with the name
-// returns it. The name has at most 248 bytes.
+// Patched lets a deploy change a handler while some of its tasks are under way. Call it where the
+// old and the new code differ, and run the new code if it returns true. It returns false if the
+// task has already passed this place with the old code: its journal has entries that the handler
+// created, and that this attempt has not reached yet. The answer is recorded, so every later call
+// with the name returns it. The name has at most 248 bytes.
 //
-// The entries of a concurrent branch count too, so call Patched before the branches start. Open
-// checkpoints before the call.
+// The unreached entries of a concurrent branch or a checkpoint also make it return false, so call
+// Patched before the branches start, and after calling Checkpoint.
 func Patched(ctx context.Context, name string) (bool, error) { return journal.Patched(ctx, name) }
 
 // Now is a step that returns the time of its first run, in UTC and in whole milliseconds. It reads
 // the clock that sleeps use: that of the servers, or the simulated one of package workertest.
 func Now(ctx context.Context, name string) (time.Time, error) { return journal.Now(ctx, name) }
 
-// RegisterSentinels is needed only by Step, for sentinels that an error matches through its own Is
-// method instead of wrapping them. It makes errors.Is give the same result for a replay. The
-// sentinels of packages context, io/fs and client are registered.
+// RegisterSentinels makes errors.Is give the same result for a replayed error of Step as for the
+// original error. It is needed only for sentinels that an error matches through its own Is method
+// instead of wrapping them, and never for Run. The sentinels of packages context, io/fs and client
+// are already registered.
 func RegisterSentinels(sentinels ...error) { errorrecord.Register(sentinels...) }
 
 // Shield runs fn, which may use steps and waits, and delivers no graceful cancellation to the task
@@ -271,7 +274,8 @@ func (c *Cursor[T]) Save(ctx context.Context, value T, options ...SaveOption) er
 	return nil
 }
 
-// asBytes returns the pointer if it points to a value that is stored unchanged, and otherwise nil.
+// asBytes returns its argument as a *[]byte if it points to a []byte or client.Bytes, which are
+// stored without JSON encoding. It returns nil for any other type.
 func asBytes(pointer any) *[]byte {
 	switch p := pointer.(type) {
 	case *[]byte:

@@ -25,15 +25,18 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// Each attempt of a task is one POST request. post sends it, and derives two things from the
-// result: the task's outcome, and an observation about the endpoint, from which the breaker decides
-// whether to pause the worker.
+// Each attempt of a task is one POST request. endpoint.post sends it, and derives two things from
+// the result: the task's outcome, and an observation of whether the endpoint is working. With
+// Config.PauseWorker, the breaker (breaker.go) collects the observations, and pauses the worker
+// during an outage.
+//
+// A busy status is one that asks the caller to try again later: 429, 503 or one of
+// Config.BusyStatus. It snoozes the task, which uses no attempt.
 
 const (
-	// The defaults of Config.Timeout, Config.Snooze and Config.Patience.
-	defaultTimeout     = 5 * time.Minute
-	defaultSnooze      = 30 * time.Second
-	defaultBusyTimeout = 24 * time.Hour
+	defaultTimeout     = 5 * time.Minute  // for Config.Timeout
+	defaultSnooze      = 30 * time.Second // for Config.Snooze
+	defaultBusyTimeout = 24 * time.Hour   // for Config.Patience
 
 	// The bounds of the delay that a Retry-After header can request.
 	minRetryAfter = time.Second
@@ -190,7 +193,8 @@ func (e *endpoint) setClient() error {
 
 // call runs one attempt.
 func (e *endpoint) call(ctx context.Context, task *worker.RawTask) error {
-	// The endpoint can use the task's journal, and the attempt cannot see which steps it reaches.
+	// The endpoint can use the task's journal directly, so the worker cannot see which steps it
+	// reaches. Delegated keeps the worker from reporting the recorded steps as missed.
 	if attempt := journal.From(ctx); attempt != nil {
 		attempt.Delegated.Store(true)
 	}
@@ -201,6 +205,8 @@ func (e *endpoint) call(ctx context.Context, task *worker.RawTask) error {
 		return err
 	}
 
+	// The breaker postpones a task, without using an attempt, only if the endpoint's handler cannot
+	// have received the request.
 	postpone := e.breaker.observe(task, task.ID, seen, began, time.Now())
 	if postpone {
 		task.Unreached("the endpoint cannot be reached")
@@ -217,7 +223,9 @@ func (e *endpoint) post(ctx context.Context, task *worker.RawTask) (observation,
 		defer cancel()
 	}
 
-	// If the request fails, these tell whether the endpoint can have received it.
+	// If the request fails, these flags tell whether the endpoint can have received it. connecting is
+	// true while the client waits for a connection, and responded is true once any response has begun
+	// to arrive.
 	var connecting, responded atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { connecting.Store(true) },
@@ -347,7 +355,9 @@ func (c Config) outcome(
 	case c.snoozes(task, code):
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
 		fmt.Fprintf(task.Output(), "put back for %s: the URL answered %s\n", pause, hide(resp.Status))
-		if code != http.StatusTooManyRequests { // a 429 comes from a rate limit that is working
+		// Unreached marks the snooze as a sign of an outage. A 429 is not one, because it comes from a
+		// rate limit that is working.
+		if code != http.StatusTooManyRequests {
 			task.Unreached(fmt.Sprintf("the endpoint responded with %d", code))
 		}
 		return worker.Snooze(pause)
@@ -358,21 +368,24 @@ func (c Config) outcome(
 		err = fmt.Errorf("%w: the redirect to %q is not followed", err, hide(withoutQuery(location)))
 	}
 
-	// Secrets are removed before the text is truncated, which could split one.
+	// Secrets are removed before the text is cut to errorBody, because a secret that was cut in two
+	// would no longer be recognized.
 	text := hide(string(body[:min(len(body), drainBytes)]))
 	text = strings.TrimSpace(text[:min(len(text), errorBody)])
 	if text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
 
+	// Repeating the request will not fix a client error, except for a timeout or a busy status.
 	if code >= 400 && code < 500 && code != http.StatusRequestTimeout && !c.isBusy(code) {
 		return worker.Permanent(err)
 	}
 	return err
 }
 
-// holdsKey reports whether a status code holds the task's fair key. If no hold protects the
-// endpoint, the worker must slow down.
+// holdsKey reports whether a response with this status code should hold the task's fair key. If it
+// returns false, as when the servers do not support holds, a 429 is handled as it is without
+// Config.HoldKey, so that the endpoint still gets fewer requests.
 func (c Config) holdsKey(ctx context.Context, task *worker.RawTask, code int) bool {
 	if !c.HoldKey || code != http.StatusTooManyRequests || task.FairKey == "" || !c.snoozes(task, code) {
 		return false

@@ -57,7 +57,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		Kind:             task.EntryKind(slices.Index(kinds, in.GetKind())),
 		Name:             in.GetName(),
 		Value:            in.GetValue(),
-		Duration:         task.Duration(math.Round(in.GetSeconds() * 1e6)),
+		Duration:         task.Duration(math.Round(in.GetSeconds() * 1e6)), // in microseconds
 		Revision:         in.GetRevision(),
 		Forget:           in.GetForget(),
 		Cancel:           in.GetCancel(),
@@ -76,6 +76,9 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		SaveNumber:       in.GetSaveNumber(),
 		DelayRequested:   in.GetDelayRequested(),
 	}
+
+	// A sleep whose name looks like a step's backoff is taken for one, unless the write says that it
+	// is the handler's own sleep.
 	markedPlain := in.Backoff != nil && !in.GetBackoff()
 	write.PlainSleep = markedPlain && task.NamesBackoff(write.Kind, write.Name)
 
@@ -92,9 +95,10 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 	return write
 }
 
-// standIn returns the task that represents a child in the state machine. It has the options that
-// decide whether the child is accepted, and whether it waits for others. All stand-ins share a
-// queue, so their keys include the child's.
+// standIn returns the task that represents a child in the state machine. It has only the options
+// that decide whether the child is accepted, and whether it waits for others. Keys are scoped to a
+// queue, but all stand-ins share one queue, so each key is prefixed with the name of the child's
+// real queue.
 func standIn(child *pb.NewTask) *task.NewTask {
 	newTask := &task.NewTask{Queue: childQueue, Kind: "test"}
 	if key := child.GetUniqueKey(); key != "" {
@@ -112,7 +116,7 @@ func standIn(child *pb.NewTask) *task.NewTask {
 	return newTask
 }
 
-// viewPage converts a page. The caller holds mu.
+// viewPage converts a page of the state machine's journal to the API's message. The caller holds mu.
 func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
 	out := &pb.Journal{Total: page.Total, Iterations: map[string]uint32{}}
 	for i := range page.Entries {
@@ -124,8 +128,8 @@ func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
 	return out
 }
 
-// view converts an entry. A child's ID is derived from its parent's, so that it is unique among all
-// descendants. The caller holds mu.
+// view converts an entry of the state machine's journal to the API's message. A child's ID is
+// derived from its parent's, so that it is unique among all descendants. The caller holds mu.
 func (j *Journal) view(entry *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
 		Number:      entry.Number,

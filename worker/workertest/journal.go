@@ -31,24 +31,23 @@ type Journal struct {
 	machine *machine   // nil until it is needed
 	taskID  string
 
-	// keyPrefix is that of the child that this one replaces, if any.
+	// keyPrefix replaces the task's ID in the idempotency keys of its steps. It is empty unless the
+	// task is a child that replaces an earlier child, whose keys it keeps.
 	keyPrefix string
 
-	events   []event
+	events   []event // what is due to happen on the simulated clock
 	children []*spawn
 
 	// suspension is what the last attempt waits for, if its run ended before the task could continue.
 	suspension *pb.Suspension
 
-	// attempt is the view of the latest attempt, if any.
+	// attempt is the worker's view of the journal in the latest attempt, or nil.
 	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
 
-	// The latest attempt has the limit maxAttempts and follows a number of failures, of which the
-	// first forgiven preceded the last progress.
-	maxAttempts int
-	failures    int
-	forgiven    int
+	maxAttempts int // the latest attempt's limit on attempts
+	failures    int // the failed attempts that precede the latest attempt
+	forgiven    int // how many of those do not count, because the task has made progress since
 }
 
 // event is something that happens when the clock reaches at. apply is called with mu held.
@@ -160,8 +159,8 @@ func (j *Journal) Steps() (steps []client.Step) {
 	return steps
 }
 
-// result returns the journal as the servers show it after an outcome. The sleeps and waits of a
-// finished task end with it.
+// result returns the journal's entries as the servers would show them after an outcome, and reports
+// whether the task ends as cancelled. A task that finishes cancels its pending sleeps and waits.
 func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled bool) {
 	steps = j.Steps()
 	m := j.lock()
@@ -230,8 +229,9 @@ func (j *Journal) lease(
 	}
 }
 
-// attemptsLeft returns how many attempts may still fail. The test chooses the attempt's number and
-// the limit, and the machine decides what is progress. The caller holds mu.
+// attemptsLeft returns how many attempts may still fail, or nil if there is no limit. The test
+// chooses the attempt's number and the limit, so the machine's own counts cannot be used. The
+// machine shows only whether progress has restarted the count. The caller holds mu.
 func (j *Journal) attemptsLeft() *uint32 {
 	if j.maxAttempts <= 0 {
 		return nil
@@ -239,8 +239,10 @@ func (j *Journal) attemptsLeft() *uint32 {
 
 	switch stored, _ := j.machine.Task(j.machine.id); {
 	case stored.Failures == 0:
+		// The machine counts no failure since the last progress, so all failures are forgiven.
 		j.forgiven = j.failures
 	case stored.AttemptBaseline == 0:
+		// The count has never restarted, so all failures count.
 		j.forgiven = 0
 	}
 	counted := max(j.failures-j.forgiven, 0)
@@ -254,7 +256,9 @@ func (j *Journal) resume() {
 		return
 	}
 
-	// The machine gets the real suspension only if that ends at once.
+	// A test can run the handler again at any time, so the machine must be able to lease the task at
+	// once. It gets the real suspension only if that is already over, and otherwise yield, a
+	// suspension that ends immediately.
 	m := j.machine
 	outcome := yield
 	if m.interrupts(suspension) || m.readyAt(suspension) <= m.now() {
@@ -276,8 +280,9 @@ func (j *Journal) noteDelivery() {
 	}
 }
 
-// finish reports the outcome of an attempt. A task that has ended keeps its lease, so that the test
-// can still run or repair it.
+// finish reports the outcome of an attempt to the machine. An outcome that would end the task is
+// not reported, so that the task keeps its lease and the test can still run or repair it. A
+// suspension is only stored here, and resume reports it.
 func (j *Journal) finish(outcome worker.Outcome, suspension func() *pb.Suspension) {
 	m := j.lock()
 	defer j.mu.Unlock()
@@ -304,7 +309,8 @@ func (j *Journal) schedule(delay time.Duration, apply func()) {
 }
 
 // poll applies the events that are due, and reports whether the suspended task can continue. If it
-// cannot, next is the time of its next event or deadline.
+// cannot, next is the time of its next event or deadline, as elapsed time on the simulated clock,
+// or never. live is false if the task has been cancelled.
 func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 	m := j.lock()
 	defer j.mu.Unlock()
@@ -321,6 +327,7 @@ func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 		next = min(next, j.events[0].at)
 	}
 
+	// readyAt is math.MaxInt64 if no deadline ends the suspension.
 	readyAt := m.readyAt(j.suspension)
 	if readyAt != math.MaxInt64 {
 		next = min(next, time.Duration(readyAt-m.start.UnixMicro())*time.Microsecond)
