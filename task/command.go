@@ -158,8 +158,8 @@ type NewTask struct {
 	// template's author may enqueue only to some queues. It requires LevelTemplateScope.
 	Scoped bool
 
-	// Inherits is the state of the steps that a rerun or an imported task takes over from the original
-	// task. It may be nil.
+	// Inherits is the state of the steps that a rerun, an imported task or a child that replaces
+	// another child takes over from the original task. It may be nil.
 	Inherits *Inheritance
 
 	OnFailure FailureHandler
@@ -178,8 +178,8 @@ type NewTask struct {
 	// command. It is not encoded. See QuotaNeed.Refuse.
 	refusal *QuotaError
 
-	// follows is the lease of the running task that enqueues this task as a follow-up, which a full
-	// quota still accepts. It is not encoded. See Follow.
+	// follows is the lease of the running task that enqueues this task as a follow-up. Quotas have
+	// separate rules for follow-ups. It is not encoded. See Follow.
 	follows LeaseRef
 
 	// outside means that one of this task's quotas does not cover the task that added it. See

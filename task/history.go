@@ -22,7 +22,7 @@ type history struct {
 	trimmed bool           // the watermark moved since the last Freeze
 
 	// armed is the time of the alarm that will next enforce the retention, or 0 if there is none. It
-	// is at or before the oldest block's deadline. Earlier alarms of the queue may still be pending;
+	// is at or before the oldest block's deadline. Obsolete alarms of the queue may still be pending;
 	// retentionAlarm recognizes the current one by this time.
 	armed Time
 
@@ -30,11 +30,11 @@ type history struct {
 	// recognized. It is used from levelEraseOnce on.
 	erased []sequenceRange
 
-	// corrections are changes to finished tasks, oldest first. The stored records are never rewritten,
-	// so readers apply these changes.
+	// corrections are changes to the times of finished tasks, oldest first. The stored records are
+	// never rewritten, so readers apply these changes.
 	corrections []historyCorrection
 
-	// holds has the oldest sequence that each unfinished batch needs, lowest first.
+	// holds is a heap of the oldest sequence that each unfinished batch needs.
 	holds indexed[*resultHold, bySequence]
 }
 
@@ -88,14 +88,14 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 	case rec.payloadLen > 0:
 		finished.PayloadOnDisk = true
 
-		// The payload is neither in memory nor stored under this task's ID. This is a failure task that
-		// still uses the payload of the failed task.
+		// If the payload is not stored under this task's ID either, this is a failure task that still
+		// uses the payload of the failed task.
 		if rec.flags&flagPayloadOnDisk == 0 {
 			finished.PayloadFrom = m.coldOf(rec).failure.ID
 		}
 	}
 
-	// Until a checkpoint has written the task, readers find it in queue.recent through m.recent.
+	// Until a checkpoint has written the task, readers find it in memory through m.recent.
 	// holdResult notes the task's sequence, so it must precede enterBlock, which advances the
 	// sequence.
 	size := uint64(finished.recordBytes() + int(rec.payloadLen) + finishedOverhead)

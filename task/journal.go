@@ -93,8 +93,7 @@ const (
 	journalWrittenAt = 16
 	// journalWriterStart is a Time: the start of the last lease that added or changed an entry without
 	// JournalWrite.ConfirmsFailures. Such a worker does not say which failed entries its handler has
-	// acted on, so all failures that ended before this time count as acted on, and a retry no longer
-	// undoes them.
+	// acted on, so failures that ended by this time count as acted on; see journal.unhandled.
 	journalWriterStart = 24
 	// journalFurthest is a uint32: the number at which the handler last reached a new entry or saved
 	// a checkpoint.
@@ -222,10 +221,10 @@ const (
 	// the flag for the entry of a child.
 	entryReopened
 	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
-	// kind of the entry. A signal or message has its envelope, which is its delivery metadata. A race
-	// has its candidates, which are the entries that it waits for. A sleep can have plainSleep, and a
-	// checkpoint its save number. A failed step has the beginning of its error text, which the history
-	// keeps even if the error's detail is large.
+	// kind of the entry. A signal or message can have an envelope, which is its delivery metadata. A
+	// race has its candidates, which are the entries that it waits for. A sleep can have plainSleep,
+	// and a checkpoint its save number. A step whose error has a detail has the beginning of its
+	// error text, which the history keeps even if the detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark, which adds detail to the state, for example that a
@@ -360,7 +359,7 @@ func (e entry) detailLen() int {
 }
 
 // refRun is set in the ref of a step whose failure was written with JournalWrite.Run. That option
-// means that the worker retries the step itself, and the handler sees only the final failure.
+// means that the handler sees only the final failure.
 const refRun = 1 << 32
 
 func (e entry) failedInRun() bool {

@@ -84,7 +84,7 @@ func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite)
 	})
 	m.detailOf(rec).trim(&cold)
 
-	// The failure streak is the queue's count of recent failures, which shows an outage. An attempt
+	// The failure streak counts the queue's failed attempts since its last success. An attempt
 	// that asked for its own retry delay does not extend the streak.
 	if !write.DelayRequested {
 		m.extendStreak(rec, &cold)

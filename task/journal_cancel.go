@@ -168,8 +168,8 @@ func (m *Machine) offerCancellation(slot slot, rec *record) {
 }
 
 // windDown hastens the delivery of a requested cancellation. It interrupts the waits of a suspended
-// task, and makes a scheduled task pending, so that either runs again soon. It returns false if the
-// task is not being cancelled gracefully.
+// task, and makes a scheduled task pending, so that either runs again soon. It leaves a shielded
+// suspension alone. It returns false if the task is not being cancelled gracefully.
 func (m *Machine) windDown(slot slot, rec *record) bool {
 	steps := m.stepStateOf(rec)
 	switch {
@@ -244,9 +244,10 @@ func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 }
 
 // interruptsStep reports whether the step that a worker is writing is to be recorded as
-// interrupted, which delivers the cancellation. A step that the worker has stopped while it was
-// running is always interrupted, even after the delivery. Any other step is interrupted only if the
-// cancellation is still undelivered and the step cannot be part of a compensation.
+// interrupted, which delivers the cancellation. If the task is being cancelled, a step that the
+// worker has stopped while it was running is interrupted even after the delivery. Any other step is
+// interrupted only if the cancellation is still undelivered and the step cannot be part of a
+// compensation.
 func (m *Machine) interruptsStep(rec *record, change *change) bool {
 	cancel := m.stepStateOf(rec).cancel
 	if change.Stopped && cancel.Reason != NoReason {
@@ -403,7 +404,7 @@ func (m *Machine) delayWithinGrace(rec *record, delay Duration) Duration {
 }
 
 // dropPassedDeadline clears the deadline of a cancellation if it has passed. It is for a dead
-// letter that is retried: the expired deadline would otherwise end the task before it could finish
+// letter that is retried: the expired deadline could otherwise end the task before it could finish
 // its compensation.
 func (m *Machine) dropPassedDeadline(rec *record) {
 	if steps := m.stepStateOf(rec); steps.cancel.At != 0 && steps.cancel.At <= m.now {

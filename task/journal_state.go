@@ -21,8 +21,8 @@ type stepState struct {
 	// A rerun has the original's prefix, so that a service recognizes a repeated step.
 	keyPrefix string
 
-	// iterations counts the passes of the handler's loops. The steps of each pass have the same names,
-	// so the count is part of their idempotency keys, to make the keys differ.
+	// iterations numbers the passes of the handler's loops. The steps of each pass have the same
+	// names, so the number is part of their idempotency keys, to make the keys differ.
 	iterations iterationTable
 
 	// replaced has the key prefixes of the children that a repair removed, for the children that take
@@ -72,7 +72,7 @@ type stepState struct {
 
 	// unaware is the token of the lease during which the cancellation was requested. That attempt
 	// began without knowing of the cancellation, and may have had an effect that the journal does not
-	// show. If it fails, the task therefore runs again to compensate.
+	// show. If it fails, the task therefore runs again to compensate, unless the failure is final.
 	unaware uint64
 	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead
 	// letter has it.

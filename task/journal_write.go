@@ -121,8 +121,8 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 
 	confirm, ok := journal.toConfirm(write.Confirm)
 	if !ok {
-		// An entry that the worker saw as failed is not a failure any more, because a repair has undone
-		// it.
+		// An entry that the worker saw as failed is not a failure any more, because the failure has
+		// been undone.
 		return nil, JournalChanged
 	}
 	change.confirm = confirm
@@ -362,22 +362,22 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 func (m *Machine) followUp(slot slot, rec *record, change *change, offset int) entry {
 	moved := false // whether the entry's offset may have changed
 	switch {
-	// Entries are interrupted along with the step.
 	case len(change.waits) > 0:
+		// Entries are interrupted along with the step.
 		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.waits))
 		moved = true
 
-		// Only the step is interrupted.
 	case change.Interrupt:
+		// Only the step is interrupted.
 		m.noteDelivery(rec)
 
-		// One of the candidates may already have won the new race.
 	case change.Kind == EntryRace:
+		// One of the candidates may already have won the new race.
 		m.expireEntries(slot, rec)
 		moved = true
 
-		// A message may already be in the mailbox that the new entry waits on.
 	case change.Kind == EntrySignal && m.level >= LevelStepRules:
+		// A message may already be in the mailbox that the new entry waits on.
 		moved = m.match(slot, rec, first(change.Mailbox, change.Name))
 	}
 
@@ -570,8 +570,8 @@ func (m *Machine) addEntry(
 }
 
 // prepare makes a write's changes to existing entries: it confirms, cancels and then removes them.
-// The write must no longer be refused. Unknown entry numbers are ignored, because the write may be
-// a retry whose first try has removed those entries.
+// The caller must not refuse the write afterwards. Unknown entry numbers are ignored, because the
+// write may be a retry whose first try has removed those entries.
 func (m *Machine) prepare(slot slot, rec *record, change *change) {
 	m.touch(slot, rec)
 	for _, e := range change.confirm {

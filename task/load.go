@@ -151,7 +151,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 		changed = changed || repaired
 	}
 
-	// Rebuild the indexes and the queue's counts, which are not stored.
+	// Rebuild the indexes and the queue's counts of live tasks, which are not stored.
 	queue := m.queueOf(rec)
 	m.index.put(loaded.ID, slot)
 	queue.live[rec.state]++

@@ -71,8 +71,7 @@ func Compile(text string) (*Filter, error) { return compile(text, true /* strict
 
 // Stored compiles an expression that some version of this package has already accepted. Unlike
 // Compile, it allows comparisons with unknown state and reason names, so that a stored filter keeps
-// its meaning. It also skips Compile's check of the length, because OfPlan can add a term to an
-// accepted expression.
+// its meaning. CEL's parser still limits the length of the expression to MaxText.
 func Stored(text string) (*Filter, error) { return compile(text, false /* strict */) }
 
 // String returns the text of the expression.

@@ -170,9 +170,8 @@ func (j *Judge) reset(candidate *task.Task) {
 }
 
 // evaluate evaluates the whole expression with CEL. CEL is strict about integers and doubles, but
-// JSON does not distinguish them, so an evaluation can fail only because of the types of its
-// numbers. A failed evaluation is therefore repeated up to twice, with more lenient rules for
-// numbers.
+// JSON does not distinguish them, so the types of the numbers may be the cause of a failure. A
+// failed evaluation is therefore repeated up to twice, with other rules for numbers.
 func (j *Judge) evaluate() (bool, error) {
 	subject := &j.subject
 	defer subject.endEvaluation()
