@@ -515,7 +515,7 @@ func (n *Node) raftConfig() *raft.Config {
 	cfg.CommitTimeout = n.config.Raft.CommitTimeout
 	cfg.MaxAppendEntries = maxAppendEntries
 	cfg.BatchApplyCh = true
-	cfg.ShutdownOnRemove = false // a removed member keeps running, and reports its removal
+	cfg.ShutdownOnRemove = false // a leader that is removed becomes a follower and keeps running
 
 	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not
 	// raft, deletes log entries.

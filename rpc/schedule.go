@@ -65,7 +65,8 @@ func (s *scheduleService) PutSchedule(
 		return nil, err
 	}
 
-	// A tick has no caller to authorize, so the templates of a restricted caller are marked here.
+	// A tick has no caller to authorize, so a restricted caller's debouncing templates are marked
+	// as scoped here.
 	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 

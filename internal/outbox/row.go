@@ -81,13 +81,13 @@ func (l *outboxRow) markUnknown() {
 		l.sentAt.UTC().Format(time.RFC3339))
 }
 
-// waitFor records that the row is not sent because it waits for holder, an earlier row with the
-// same key.
+// waitFor records that the row is not sent because it waits for holder, an earlier row of its
+// chain.
 //
 // The row may have a sent_at without ever having been sent, because a relay may have claimed both
-// rows and then died. No relay sends the row before holder is enqueued. So if no request for holder
-// was applied, and the row's sent_at is not older than holder's, none was applied for the row
-// either.
+// rows and then died. If no request for holder was applied, no relay has sent the row since
+// holder's sent_at. So if the row's sent_at is not older than holder's, no request was applied for
+// the row either.
 func (l *outboxRow) waitFor(holder *outboxRow) {
 	l.notApplied = holder.notApplied && !l.sentAt.Before(holder.sentAt)
 }

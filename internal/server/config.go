@@ -36,8 +36,8 @@ type Config struct {
 	//   - New or Run returns ErrJoinRequiresToken or ErrJoinRequiresCertificates instead of joining a
 	//     cluster that requires those credentials.
 	//
-	// Insecure turns these checks off, and erases the data directory's record that it requires
-	// authentication.
+	// Insecure turns these checks off. Unless the member requires credentials, Insecure also erases
+	// the data directory's record that it requires authentication.
 	Reachable, Insecure bool
 
 	// Reload triggers an immediate reload of the certificate files. It may be nil.

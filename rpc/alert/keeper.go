@@ -106,8 +106,9 @@ func (k *Keeper) Look(ctx context.Context) {
 	k.lookMu.Lock()
 	defer k.lookMu.Unlock()
 
-	// An incident counts as abandoned if no document has its cause. The incidents are taken first,
-	// because documents that were read earlier could lack the cause of a newer incident.
+	// An incident counts as abandoned if its alert's document no longer has its cause for the same
+	// receiver. Test can open an incident at any time, so the incidents are taken first. Documents
+	// that were read earlier could lack the cause of a newer incident.
 	open := k.takeOpen()
 	var documents []task.Document
 	k.node.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })

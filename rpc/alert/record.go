@@ -118,8 +118,8 @@ type Cause struct {
 	// that continues. It is set only in notifications.
 	Acknowledgement *Acknowledgement `json:"acknowledgement,omitempty"`
 
-	// New means that the receiver has yet to be told that the cause fires. It is set again when the
-	// receiver needs a reminder or must learn of an aggregate's new members.
+	// New means that the receiver has yet to be told that the cause fires. It is set again to
+	// repeat a cause, such as for a PagerDuty reminder or for an aggregate's new members.
 	New bool `json:"new,omitempty"`
 	// Over means that the cause is resolved. The cause is removed from the record once the receiver
 	// has accepted the resolution.

@@ -67,8 +67,8 @@ const (
 )
 
 // messages returns the webhook requests that deliver the record's undelivered notification.
-// PagerDuty gets one request for each cause that has begun or ended. The other formats get one
-// request for all causes.
+// PagerDuty gets one request for each cause that is marked as New or Over. The other formats get
+// one request for all causes.
 func (r *Record) messages(clusterID string, now time.Time) (messages []*message) {
 	add := func(id string, causes ...Cause) {
 		part := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}

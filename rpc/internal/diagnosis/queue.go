@@ -123,9 +123,9 @@ func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) st
 		return verdictStuck
 	case "singleton":
 		// Another task holds this task's singleton key. The reason has an Until only if that holder
-		// is in the backoff before a later attempt. The queue is stuck if much of the backoff
-		// remains, or if the wait has been long and either the holder is in a backoff or no task is
-		// running.
+		// is scheduled to run later, as during a backoff. The queue is stuck if the holder runs at
+		// least usualWait from now, or if the wait has been long and either the holder is scheduled
+		// or no task is running.
 		backoff := why.GetUntil() != nil
 		longBackoff := backoff && why.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
 		if longBackoff || long && (idle || backoff) {

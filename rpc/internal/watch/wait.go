@@ -119,7 +119,7 @@ type wakeup struct {
 // waitUntil calls check until check reports done or the timeout has passed, and returns the error
 // of the last call. It calls check at once, after each notification of events that pass the filter,
 // when the channel from the previous call is closed, and at the timeout. wants selects the events
-// that set wakeup.matched.
+// that set wakeup.matched. The wait fails if ctx is done or this member is no longer the leader.
 //
 // It subscribes before the first check, so that no change is missed in between.
 func (s *Service) waitUntil(
