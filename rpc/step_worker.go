@@ -149,9 +149,9 @@ func (s *stepService) admitWrites(
 			s.workers.RenewAs(ctx, holder)
 		}
 
-		// A write that records an entry uses memory. If memory is short, the result tells the worker to
-		// pause before the task's next step. The write is refused only if the task keeps ignoring such
-		// pauses.
+		// A write that records an entry uses memory. If memory or a quota is nearly full, the
+		// result may tell the worker to snooze the task instead of starting its next step. The
+		// write is refused only if the task ignores such pauses until the limit is far exceeded.
 		if refusal == nil && write.Kind != task.NoEntry {
 			var pause time.Duration
 			pause, refusal = s.node.AdmitStep(write.ID)

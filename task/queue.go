@@ -413,7 +413,8 @@ func (m *Machine) dropQueue(queue *queue) {
 	addUse(queue.quotas, queue.exactUse().Negated())
 	m.setTombstone(queue.number)
 
-	// The next checkpoint deletes the queue's history from disk.
+	// The next checkpoint stores this watermark, and starts to delete the queue's history from
+	// disk.
 	trim := HistoryTrim{Queue: queue.number, Before: tombstoneWatermark}
 	m.dirty.deletedQueues = append(m.dirty.deletedQueues, trim)
 }

@@ -110,8 +110,8 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 		m.endSession(session, nil /* started */)
 	}
 
-	// The progress of the log archive and the position of the event stream describe the old timeline,
-	// so both start again.
+	// The progress of the log archive describes the old timeline, so it is reset. The event stream
+	// gets a new mark, which tells its positions apart from those of the old timeline.
 	m.forgetArchived()
 	m.suspend(m.now, params.Why)
 	m.markRestore()

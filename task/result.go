@@ -68,11 +68,12 @@ type Leased struct {
 	Journal    *JournalPage    // first page, or nil if the journal is empty
 
 	FeatureLevel    uint32 // the cluster's feature level, or 0 below LevelStepRules
-	KeyPrefix       string // the start of the idempotency keys of the task's steps
+	KeyPrefix       string // starts the steps' idempotency keys; empty means the task's ID
 	CancelRequested bool   // a graceful cancellation waits to be delivered
 
-	// StepPause is how long the task must wait before it starts a step. The leader sets it when
-	// memory is nearly full.
+	// StepPause is positive if the task must not start steps under this lease. The handler still
+	// runs, and the worker snoozes the task for this long if it would start a step. The leader sets
+	// StepPause for tasks that get no turn while memory or one of their quotas is nearly full.
 	StepPause Duration
 	// MaxWorkerDeaths is the number of worker deaths at which the task is quarantined. It is 0 below
 	// levelOneDeath.

@@ -8,9 +8,10 @@ import (
 )
 
 // A worker opens a session, and takes all its leases under it. When the session ends, so do its
-// leases, and their tasks return to their queues. That costs a task nothing if the worker closed
-// the session. If the session expired, a task that is known to have started counts a worker death,
-// and any other task counts a lost lease (lost_lease.go).
+// leases, and their tasks normally return to their queues. That costs a task nothing if the worker
+// closed the session. If the session expired, a task that is known to have started counts a worker
+// death, and any other task counts a lost lease (lost_lease.go). Too many of either quarantine the
+// task.
 //
 // The machine does not see heartbeats. The leader tracks them, and proposes MarkSilent and
 // ExpireSessions for the workers that it no longer hears. Both commands carry the leader's term,

@@ -54,7 +54,8 @@ type extra struct {
 	expires Time
 
 	// ready is when the task last became pending, ignoring requeued leases. 0 means its enqueue time.
-	// If basis is basisReady, ready is the time from which the task's delay was counted.
+	// If basis is basisReady or basisBackoff, a task that waits for its run time has the start of
+	// its delay here.
 	ready Time
 
 	started Time   // when its last lease was granted

@@ -67,8 +67,8 @@ func (m *Machine) stepTimers() {
 	}
 }
 
-// fire handles a task's due timer. A task has one timer, for the earliest of its deadlines, so the
-// task's state shows which deadline has passed.
+// fire handles a task's due timer. A task has one timer, for the earliest of its deadlines, so fire
+// must examine the task to learn which deadline has passed.
 func (m *Machine) fire(slot slot, rec *record) {
 	extra := m.tasks.extra(rec)
 	swept := m.sweep(slot, rec)

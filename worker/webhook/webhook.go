@@ -31,7 +31,8 @@ import (
 // during an outage.
 //
 // A busy status is one that asks the caller to try again later: 429, 503 or one of
-// Config.BusyStatus. It snoozes the task, which uses no attempt.
+// Config.BusyStatus. It snoozes the task, which uses no attempt. Once the task is older than
+// Config.Patience, a busy status fails the attempt instead.
 
 const (
 	defaultTimeout     = 5 * time.Minute  // for Config.Timeout

@@ -170,8 +170,8 @@ type Journal struct {
 	streamed uint32 // the number of runs of steps that have opened a stream
 	recorded bool   // the attempt has written an entry that did not exist yet
 
-	// pause is positive if the servers lack the memory to record another step. The task is then
-	// snoozed for this long instead of starting one.
+	// pause is positive if the task must start no further step, because the servers' memory or one
+	// of its quotas is nearly full. The task is then snoozed for this long instead of starting one.
 	pause time.Duration
 
 	// continuesUntil is the time until which a signal that arrives for a parked wait lets this

@@ -271,8 +271,8 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	run.detail.Cancelled = cancelled
 	run.detail.Calls = c.slot.failures + 1
 
-	// A step that snoozes leaves no entry, but it may have begun to compensate for earlier failures,
-	// so those failures must stand.
+	// A snooze that ends the attempt leaves no entry. The step may have begun to compensate for
+	// earlier failures, however, so those failures must stand.
 	if run.snoozed {
 		j.setSnoozed(c.slot.name, true)
 		if err := j.confirmBefore(begin); err != nil {

@@ -29,8 +29,8 @@ import (
 const (
 	// parkPoll is how often a parked wait checks for work outside operations.
 	parkPoll = 20 * time.Millisecond
-	// refreshPause is the minimum time between two refreshes of a wait. A refresh can come too early,
-	// because the servers' clock decides when a deadline has passed.
+	// refreshPause is the pause after a refresh that has not ended a wait. A refresh can come too
+	// early, because the servers' clock decides when a deadline has passed.
 	refreshPause = 100 * time.Millisecond
 	// goroutineGrace is how long a wait lets other goroutines work outside operations.
 	goroutineGrace = 500 * time.Millisecond
