@@ -13,7 +13,7 @@
 // metrics. The Prometheus and gRPC libraries add /debug/vars, /debug/requests and /debug/events to
 // [http.DefaultServeMux], so use a mux of your own for a port that the public can reach.
 //
-// This package is for applications. docs/reference/go-packages.md lists the other packages.
+// This package is for applications. docs/reference/go-packages.md lists the others that they need.
 //
 // To use servers in other processes, import only the packages client and worker. See
 // docs/guides/embedding.md.
