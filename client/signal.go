@@ -111,7 +111,7 @@ func (c *Client) SendOrStart(
 				len(tasks))
 		}
 
-		// The task is no child, but Child is the method that converts a NewTask to the API's form.
+		// The task is not a child. Child is used only to convert it to the API's form.
 		task, err := tasks[0].Child(DefaultQueue)
 		if err != nil {
 			return nil, err

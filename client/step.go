@@ -73,9 +73,10 @@ type Step struct {
 	// on that outcome, so a retry of the task may undo it.
 	Provisional bool `json:"provisional,omitempty"`
 
-	// Reopened reports that a retry wants this failed step to run again, although later entries
-	// exist. The next attempt runs the step if the handler reaches all of those entries without
-	// seeing the failure. Otherwise the failure stands.
+	// Reopened reports that this failed step may run again, because the task was retried or because
+	// the step's result could not be stored. If Run is set, the next attempt runs the step.
+	// Otherwise it does so only if the handler reaches all later entries without seeing the
+	// failure.
 	Reopened bool `json:"reopened,omitempty"`
 
 	// Interrupted reports that the handler received a graceful cancellation at this entry.
@@ -102,8 +103,9 @@ type Step struct {
 	// Starts reports that the message was sent with a task to start, as by SendOrStart.
 	Starts bool `json:"starts,omitempty"`
 
-	// Run reports that the handler sees only the step's final failure, so the failure does not delay
-	// a graceful cancellation. JournalWrite.run in the API has the details.
+	// Run reports that the failure was recorded by steps.Run or its equivalent in another SDK,
+	// where the handler sees only the step's final failure. Such a failure does not delay a
+	// graceful cancellation.
 	Run bool `json:"run,omitempty"`
 
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.

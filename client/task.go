@@ -111,8 +111,8 @@ type TaskInfo struct {
 	Schedule  string    `json:"schedule,omitempty"`
 	NominalAt time.Time `json:"nominal_at,omitzero"`
 
-	// Fingerprint is a digest of the task's last error. It is equal for errors that differ only in
-	// numbers, names and locations.
+	// Fingerprint is a digest of the task's last error or, for a dead letter without one, of its
+	// Reason. It is equal for errors that differ only in numbers, names and locations.
 	Fingerprint string `json:"fingerprint,omitempty"`
 
 	// OriginQueue is the queue in which a dead letter failed, if it was moved to a dead-letter queue.
@@ -194,8 +194,9 @@ type TaskInfo struct {
 	KeyPrefix string `json:"key_prefix,omitempty"`
 
 	// Iterations supports handlers that loop. A checkpoint can forget the steps whose names have a
-	// given prefix, so that the names can be used again. Iterations maps each such prefix to its
-	// current iteration, which is part of those steps' idempotency keys.
+	// given prefix, so that the names can be used again. Iterations maps the 256 most recently
+	// forgotten prefixes to their current iterations. A step's idempotency key contains the highest
+	// iteration among the prefixes of its name.
 	Iterations map[string]uint32 `json:"iterations,omitempty" api:"journal.iterations"`
 
 	// MessageDigests has digests of the IDs of the task's recent messages, so that an imported task

@@ -153,8 +153,8 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 
-	// A new leader has not listed the destination yet. Until it has, its metrics report the time of
-	// the last backup as the previous leader knew it.
+	// Until the destination has been listed, the time of the last backup is known only if it was
+	// stored with a failure, for example by the previous leader. The metrics report that time.
 	if !s.listed {
 		last := s.Status().Last
 		s.metrics.set(func() { s.metrics.inherited = last })

@@ -85,8 +85,8 @@ func (d *Doctor) Examine(ctx context.Context) {
 	d.examined = map[string]bool{}
 	d.settings = map[string]memberSettings{}
 
-	// The order matters. examineMember and findMembers fill d.members, which all later checks of the
-	// cluster read. work fetches d.backupHealth, which the checks of the backups read.
+	// The order matters. examineMember and findMembers fill d.members, which later checks read.
+	// work fetches d.backupHealth, which the checks of the backups read.
 	for _, addr := range d.Addrs {
 		d.examineMember(ctx, addr)
 	}

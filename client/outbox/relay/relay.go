@@ -1,7 +1,7 @@
 // Package relay runs the relay of 'rowlock outbox' in a Go program, with the program's own database
 // and client. Each committed row of an outbox table becomes exactly one task and is then deleted,
-// even if the program is killed in between. Rows that share a singleton key or a unique key are
-// enqueued in order.
+// even if the program is killed in between. Rows that share a singleton key or a unique key in a
+// queue are enqueued in the order of their inserts, unless their transactions overlap.
 //
 //	r, err := relay.New(ctx, db, c, relay.Config{Table: outbox.SQLite})
 //	if err != nil {

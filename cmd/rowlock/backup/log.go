@@ -139,8 +139,8 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		Timeline:    timeline,
 	}
 
-	// Refuse keys that protect the archives less than those recorded at the destination. If the
-	// command has no keys, it takes the recorded recipients.
+	// Refuse to write without encryption or signing if the destination's record of keys has it. A
+	// command without keys takes the recorded recipients, unless the record also has a signing key.
 	if err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options); err != nil {
 		return err
 	}

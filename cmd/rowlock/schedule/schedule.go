@@ -114,8 +114,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 				})
 				list := render.NewSchedules(resp.GetSchedules())
 
-				// An older server ignores the request's Paused field and returns running schedules too, so
-				// the page is filtered again here.
+				// An older server ignores the request's Paused field, so the page is filtered again
+				// here.
 				if *paused {
 					list = slices.DeleteFunc(list, func(s render.Schedule) bool { return !s.Paused })
 				}

@@ -237,7 +237,7 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 
 // noteRepeatedSteps wraps retry to warn about finished tasks that had steps. Retrying a finished
 // task enqueues a copy, which may run all the steps again. Each check takes further requests, so
-// only the first 100 such tasks are checked.
+// only the first 100 copied tasks are checked.
 func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	checksLeft := 100
 	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {

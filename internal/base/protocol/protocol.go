@@ -18,8 +18,8 @@ const (
 	// LevelHolds adds holds, which keep selected tasks from starting, and limits for individual fair
 	// keys.
 	LevelHolds = 9
-	// LevelByKey lets a request name a task by its unique key. An older server would ignore the key,
-	// and report that the task ID is missing.
+	// LevelByKey is the level from which all servers can get, cancel and reschedule a task by its
+	// unique key. An older server would ignore the key, and report that the task ID is missing.
 	LevelByKey = 9
 
 	// LevelFailureHandlers adds failure handlers. An older server would ignore them.
