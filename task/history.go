@@ -182,7 +182,7 @@ func (m *Machine) exceedsRetention(queue *queue) bool {
 
 	maxTasks := queue.settings.RetentionTasks
 	remaining := history.next - history.first - history.blocks[0].count
-	return tooLarge || maxTasks > 0 && remaining >= maxTasks
+	return tooLarge || (maxTasks > 0 && remaining >= maxTasks)
 }
 
 func (m *Machine) dropOldestBlock(queue *queue) {

@@ -527,7 +527,7 @@ func (m *Machine) setEntry(
 	switch {
 	case len(value) == 0:
 		// An empty value is always inline.
-	case len(value) > MaxEntryValue || overLimit && old.kind() != EntryRace:
+	case len(value) > MaxEntryValue || (overLimit && old.kind() != EntryRace):
 		storage = entryOmitted
 	case len(value) > maxInlineValue || len(journal) >= maxInlineJournal:
 		storage = entryExternal

@@ -290,7 +290,7 @@ func (m *Machine) interrupt(slot slot, rec *record, numbers []uint32) {
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		entry := journal.at(offset)
 		number := entry.number()
-		if contains(steps, number) || contains(numbers, number) && !contains(sleeps, number) {
+		if contains(steps, number) || (contains(numbers, number) && !contains(sleeps, number)) {
 			m.abandonGracefully(rec, entry, deadline)
 			journal = m.setEntry(rec, journal, offset, EntryCancelled, m.now, nil)
 			journal.at(offset).setMark(markInterrupted)

@@ -105,7 +105,7 @@ type change struct {
 
 // write applies one write of the lease holder, and returns its entry.
 func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Code) {
-	if !write.valid() || write.UsesStepRules() && m.level < write.Level() {
+	if !write.valid() || (write.UsesStepRules() && m.level < write.Level()) {
 		return nil, Invalid
 	}
 
@@ -698,7 +698,7 @@ func (m *Machine) madeProgress(rec *record) bool {
 	// The current lease has changed the journal if it is the recorded writer, or if the last write is
 	// later than its start. Writes with ConfirmsFailures record no writer.
 	changed := journal.time(journalWriterStart) == started ||
-		m.level >= LevelStepRules && written > started
+		(m.level >= LevelStepRules && written > started)
 	return changed && !m.stepStateOf(rec).onlyRepeatedSaves
 }
 

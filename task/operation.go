@@ -342,7 +342,7 @@ func (m *Machine) canary(op *Operation) (known, failed int) {
 		slot := m.index.get(id)
 		before := op.CanarySetbacks[i]
 		switch {
-		case before == canaryStepFailed || slot != 0 && m.failedAgain(m.tasks.at(slot), before):
+		case before == canaryStepFailed || (slot != 0 && m.failedAgain(m.tasks.at(slot), before)):
 			known++
 			failed++
 		case slot == 0 || m.sleepsBeyond(m.tasks.at(slot), op.NextAt):

@@ -176,7 +176,7 @@ func (m *Machine) earliestPending(queue *queue, at func(*record) Time) (oldest *
 	everyNode := func(*node) bool { return true }
 	m.eachUnheldLane(queue, everyNode, func(lane *node) {
 		rec := m.tasks.at(lane.head)
-		if oldest == nil || at(rec) < at(oldest) || at(rec) == at(oldest) && rec.id < oldest.id {
+		if oldest == nil || at(rec) < at(oldest) || (at(rec) == at(oldest) && rec.id < oldest.id) {
 			oldest = rec
 		}
 	})

@@ -147,7 +147,7 @@ func (c *Request) apply(m *Machine) Result {
 	}
 
 	result := m.execute(c.Command)
-	if result.Code == ResolveAgain || m.level >= levelRetryRefusedRequest && result.isRefusal() {
+	if result.Code == ResolveAgain || (m.level >= levelRetryRefusedRequest && result.isRefusal()) {
 		return result // the response is not recorded, so a retry is applied again
 	}
 	m.requests.add(requestEntry{

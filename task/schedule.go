@@ -299,7 +299,7 @@ func (c *PutSchedule) redefine(schedule *schedule, existed bool, template []byte
 	sameSpec := existed && schedule.spec == c.Spec
 	unchanged := sameSpec && schedule.policy == policy &&
 		schedule.groupSize == groupSize && bytes.Equal(schedule.template, template)
-	keepsTicks = unchanged || sameSpec && schedule.progress.ended == NotEnded
+	keepsTicks = unchanged || (sameSpec && schedule.progress.ended == NotEnded)
 	if !unchanged {
 		schedule.progress = scheduleProgress{}
 	}

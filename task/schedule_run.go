@@ -139,7 +139,7 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 
 	// A run counts as cancelled if its task was deleted (the state None), or if it completed only
 	// because some of its tasks were removed.
-	if state == None || state == Completed && m.droppedWork(id) {
+	if state == None || (state == Completed && m.droppedWork(id)) {
 		state = Cancelled
 	}
 
@@ -217,7 +217,7 @@ func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 
 	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer
 	// needed may complete one.
-	worked := to == Completed || to == Cancelled && m.tasks.extra(rec).reason == ReasonNotNeeded
+	worked := to == Completed || (to == Cancelled && m.tasks.extra(rec).reason == ReasonNotNeeded)
 	state, _ := m.endOf(run.ID, to)
 	if !worked || state != Completed || m.droppedWork(run.ID) {
 		return

@@ -55,7 +55,7 @@ func (c *RecordStarts) apply(m *Machine) Result {
 	switch {
 	case !ok:
 		return Result{Code: UnknownSession}
-	case !session.local && m.level < levelOneDeath || len(c.Tokens) > maxSessionLeases:
+	case (!session.local && m.level < levelOneDeath) || len(c.Tokens) > maxSessionLeases:
 		return Result{Code: Invalid}
 	case session.local:
 		session.started = slices.Clone(c.Tokens)

@@ -31,7 +31,7 @@ func (m *Machine) noteUnreached(slot slot, rec *record, outcome *Outcome) {
 
 	// Below levelUnreachedTime, only the tasks of schedules have a series.
 	scheduled := rec.flags&flagScheduled != 0
-	if m.level < LevelUnreached || !scheduled && m.level < levelUnreachedTime {
+	if m.level < LevelUnreached || (!scheduled && m.level < levelUnreachedTime) {
 		return
 	}
 	if !scheduled && rec.cold == 0 && !outcome.isUnreached() {

@@ -184,7 +184,7 @@ func (r Reader) ReadLimited(text []byte, m proto.Message, limit Limit) error {
 
 // allow applies the Limit, if there is one, to a field that is a list, a map or a message.
 func (r Reader) allow(field protoreflect.FieldDescriptor, length int) error {
-	if r.limit == nil || !field.IsList() && field.Message() == nil {
+	if r.limit == nil || (!field.IsList() && field.Message() == nil) {
 		return nil
 	}
 	return r.limit(field, length)

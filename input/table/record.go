@@ -157,7 +157,7 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 		case c == '\r':
 			// This is the CR of a CRLF. The LF ends the cell.
 
-		case c == ' ' && (afterQuote || atStart && dropPadding):
+		case c == ' ' && (afterQuote || (atStart && dropPadding)):
 			// The space is not part of the value.
 
 		case afterQuote:
@@ -209,7 +209,7 @@ func (s *scanner) read() (byte, error) {
 	}
 
 	// A CRLF counts once, at its LF.
-	if c == '\n' || c == '\r' && !s.nextIs('\n') {
+	if c == '\n' || (c == '\r' && !s.nextIs('\n')) {
 		s.line++
 	}
 

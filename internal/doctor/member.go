@@ -178,7 +178,7 @@ func (d *Doctor) measure(
 	ctx context.Context, conn *grpc.ClientConn, member *member,
 ) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
-	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
+	for calls := 0; calls < minRoundTrips || (best > slowRoundTrip && calls < maxRoundTrips); calls++ {
 		// A member waits up to LeaderPatience for a leader before it refuses a token. The timeout
 		// allows for that, so that an invalid token is not mistaken for a member that does not respond.
 		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)

@@ -60,7 +60,7 @@ func (x *index) refresh(ctx context.Context) error {
 
 	// A new row may have to wait for an earlier row that readTail skipped, so the skipped positions
 	// are read before any new row is sent. Without new rows, once per poll interval is enough.
-	if x.rows.len == 0 || !x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval {
+	if x.rows.len == 0 || (!x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval) {
 		return nil
 	}
 
@@ -187,7 +187,7 @@ func (x *index) compare(
 	for known, row := range x.match(entries, found) {
 		if row.version != known.version {
 			changed = append(changed, known)
-			cleared = cleared || known.state != waiting && row.state == waiting
+			cleared = cleared || (known.state != waiting && row.state == waiting)
 		}
 	}
 	return cleared, x.reload(ctx, changed, 0 /* sleep */)

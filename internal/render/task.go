@@ -330,7 +330,7 @@ func (t Task) lastError() (last *TaskError) {
 	}
 	if n := len(t.StepErrors); n > 0 && t.Reason == "expired" {
 		step := &t.StepErrors[n-1]
-		if last == nil || step.At != nil && last.At != nil && step.At.After(*last.At) {
+		if last == nil || (step.At != nil && last.At != nil && step.At.After(*last.At)) {
 			return step
 		}
 	}

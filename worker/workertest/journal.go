@@ -167,11 +167,11 @@ func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled
 	defer j.mu.Unlock()
 
 	completed := outcome.Kind == worker.Completed
-	cancelled = !m.live() || completed && (j.interrupted() || j.machine.delivered)
+	cancelled = !m.live() || (completed && (j.interrupted() || j.machine.delivered))
 
 	// A child stays pending after its parent completes, but not after a cancellation.
 	for i, step := range steps {
-		endsWithTask := cancelled || completed && step.ChildID == ""
+		endsWithTask := cancelled || (completed && step.ChildID == "")
 		if endsWithTask && step.State == pb.JournalEntry_pending.String() {
 			steps[i].State = pb.JournalEntry_cancelled.String()
 		}

@@ -128,7 +128,7 @@ func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) st
 		// or no task is running.
 		backoff := why.GetUntil() != nil
 		longBackoff := backoff && why.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
-		if longBackoff || long && (idle || backoff) {
+		if longBackoff || (long && (idle || backoff)) {
 			return verdictStuck
 		}
 	case workersBusy, isolated:

@@ -337,7 +337,7 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	// due is set if the run makes the schedule unhealthy. A missed deadline or a dead letter always
 	// does. A minute of being stuck or retrying does only if the schedule declares no deadline.
 	defaultDeadline := x.of.Policy.Deadline == 0
-	due := late || run.tasks.Dead != 0 || defaultDeadline && (stuck || retrying != 0)
+	due := late || run.tasks.Dead != 0 || (defaultDeadline && (stuck || retrying != 0))
 
 	var effects []string
 	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {

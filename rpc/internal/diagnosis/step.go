@@ -211,7 +211,7 @@ func (e explainer) retryWarnings(subject *task.Task) (reasons []*pb.Reason) {
 	}
 
 	// The other warning is for a task whose unique key has passed to another live task.
-	if subject.UniqueKey == "" || !dead && subject.Reason != task.ReasonWaitingForSignal {
+	if subject.UniqueKey == "" || (!dead && subject.Reason != task.ReasonWaitingForSignal) {
 		return reasons
 	}
 	holder := e.View.KeyHolder(cmp.Or(subject.OriginQueue, subject.Queue), subject.UniqueKey)

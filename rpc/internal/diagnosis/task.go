@@ -382,7 +382,7 @@ func (e explainer) pending(subject *task.Task) []*pb.Reason {
 	}
 
 	place, ok := e.View.Position(subject.ID, maxPosition)
-	awaitsTurn := ok && (place.Ahead > 0 || place.Keys > 1 && !limited)
+	awaitsTurn := ok && (place.Ahead > 0 || (place.Keys > 1 && !limited))
 	if awaitsTurn {
 		reasons = append(reasons, e.turn(subject, place, reasons))
 	}

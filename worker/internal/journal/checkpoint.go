@@ -163,7 +163,7 @@ func (j *Journal) prepareForget(write *pb.JournalWrite, prefixes []string) (forg
 	own := key{write.GetKind(), write.GetName()}
 	for slotKey, slot := range j.slots {
 		isSignal := slotKey.kind == pb.JournalEntry_signal
-		if slot.entry() == nil || slotKey == own || isSignal && !slot.used {
+		if slot.entry() == nil || slotKey == own || (isSignal && !slot.used) {
 			continue
 		}
 		matches := func(prefix string) bool { return strings.HasPrefix(slotKey.name, prefix) }

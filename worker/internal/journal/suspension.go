@@ -276,16 +276,16 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 		hasDeadline := !wait.due.IsZero()
 		besideSibling := hasDeadline && s.hasWorkingSibling()
 		due := hasDeadline && j.needsRefresh(wait, refreshed)
-		busy = busy || besideSibling && len(j.running) > 0
+		busy = busy || (besideSibling && len(j.running) > 0)
 		if busy || started != s.started {
 			idleSince = time.Now()
 			started = s.started
 		}
-		shared = shared || owner && s.active > 1
+		shared = shared || (owner && s.active > 1)
 		j.mu.Unlock()
 
 		// The other goroutines may be waiting for the owner, so its delay is bounded.
-		if refused || owner && !besideSibling && time.Since(begin) > j.patience(maxOwnerDelay) {
+		if refused || (owner && !besideSibling && time.Since(begin) > j.patience(maxOwnerDelay)) {
 			return false
 		}
 
