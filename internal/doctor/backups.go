@@ -14,7 +14,7 @@ const maxVerifiedAge = 50 * time.Hour
 // maxGauge returns the highest value of a gauge among the members. known is false if no member exports it.
 func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 	for _, m := range d.members {
-		if v, ok := m.values.gauge(name); ok {
+		if v, ok := m.metrics.gauge(name); ok {
 			value, known = max(value, v), true
 		}
 	}
@@ -28,7 +28,7 @@ func (d *Doctor) checkVerification() {
 	switch {
 	case !known:
 	case !d.verificationOverdue(verified):
-		d.good("backup", "proof", "a test restore of the backup from %s ago succeeded", span(d.since(verified)))
+		d.good("backup", "proof", "a test restore of the backup from %s ago succeeded", formatSpan(d.since(verified)))
 	case reported && restores == 0:
 		d.add(Warning, "backup", "proof", "set --backup-identity on the servers, "+
 			"or run 'rowlock backup verify --from DESTINATION --identity FILE' daily on a host that has the key",
@@ -89,9 +89,9 @@ func (d *Doctor) backups() {
 	switch {
 	case d.backupHealth != nil:
 	case failing > 0:
-		d.add(Bad, "archive", "log", fix, "the last attempt failed; the oldest unarchived change is %s old", span(behind))
+		d.add(Bad, "archive", "log", fix, "the last attempt failed; the oldest unarchived change is %s old", formatSpan(behind))
 	case behind > maxArchiveLag:
-		d.add(Bad, "archive", "log", fix, "the oldest unarchived change is %s old", span(behind))
+		d.add(Bad, "archive", "log", fix, "the oldest unarchived change is %s old", formatSpan(behind))
 	}
 }
 
@@ -101,7 +101,7 @@ func (d *Doctor) noBackups() {
 
 func (d *Doctor) backupAge(known bool, last float64) {
 	// Only the leader's metrics describe the backups. Without a leader, work has reported them as unknown.
-	if !slices.ContainsFunc(d.members, func(m *member) bool { return m.status.GetRole() == "leader" && m.values != nil }) {
+	if !slices.ContainsFunc(d.members, func(m *member) bool { return m.status.GetRole() == "leader" && m.metrics != nil }) {
 		return
 	}
 	if last == 0 {
@@ -117,8 +117,8 @@ func (d *Doctor) backupAge(known bool, last float64) {
 	age := d.since(last)
 	if age > maxBackupAge {
 		d.add(Bad, "backup", "group", "check the leader's log for backup failures, and create a backup now: "+
-			"rowlock backup save", "the last valid backup is %s old", span(age))
+			"rowlock backup save", "the last valid backup is %s old", formatSpan(age))
 		return
 	}
-	d.good("backup", "group", "the last valid backup is %s old", span(age))
+	d.good("backup", "group", "the last valid backup is %s old", formatSpan(age))
 }

@@ -13,9 +13,9 @@ import (
 
 // gauges returns a member with the given gauge values.
 func gauges(values map[string]float64) *member {
-	m := &member{values: metrics{}, status: &rowlockv1.GetStatusResponse{Role: "leader"}}
+	m := &member{metrics: metrics{}, status: &rowlockv1.GetStatusResponse{Role: "leader"}}
 	for name, v := range values {
-		m.values[name] = &dto.MetricFamily{Metric: []*dto.Metric{{Gauge: &dto.Gauge{Value: proto.Float64(v)}}}}
+		m.metrics[name] = &dto.MetricFamily{Metric: []*dto.Metric{{Gauge: &dto.Gauge{Value: proto.Float64(v)}}}}
 	}
 	return m
 }
@@ -92,7 +92,7 @@ func TestMissingBackupAdvice(t *testing.T) {
 func TestFailingBackupAdvice(t *testing.T) {
 	for reason, fix := range map[string]string{"a.rowlock: archive is damaged: the body": "verify --log", "denied": "credentials"} {
 		d := newDoctor()
-		d.backupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: reason})
+		d.reportBackupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: reason})
 		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, fix) {
 			t.Errorf("%s: got %+v, want a fix with %q", reason, f, fix)
 		}

@@ -21,7 +21,7 @@ func (d *Doctor) checkAgreedTime(m *member) {
 	}
 	if lead := time.Duration(c.GetLeadSeconds() * float64(time.Second)); lead > leadAlarm {
 		d.add(Bad, "clock", "cluster", "if the clocks are right, set the time back: rowlock cluster rewind-time --dry-run",
-			"the cluster's time is %s ahead of the clocks, so tasks and schedules run early", span(lead))
+			"the cluster's time is %s ahead of the clocks, so tasks and schedules run early", formatSpan(lead))
 	}
 }
 

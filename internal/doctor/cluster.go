@@ -23,46 +23,43 @@ import (
 // to d.members.
 //
 // If a member knows a leader, findMembers takes the leader's member list and examines the rest.
-// Otherwise, diagnoseNoLeader looks for the cause. compare then checks that the members agree with
-// each other.
+// Otherwise, diagnoseNoLeader looks for the cause. compareMembers then checks that the members
+// agree with each other.
 
 // findMembers fetches the member list from the leader, and examines the members that are not in
 // d.Addrs.
 func (d *Doctor) findMembers(ctx context.Context) {
 	if len(d.members) == 0 {
-		if !d.explained { // no earlier finding says why
-			d.add(Bad, "group", "members",
-				"start a server, or set --addr or ROWLOCK_ADDR",
-				"no member responds")
+		if !d.causeReported { // no earlier finding says why
+			fix := "start a server, or set --addr or ROWLOCK_ADDR"
+			d.add(Bad, "group", "members", fix, "no member responds")
 		}
 		return
 	}
 
-	contact := d.ledMember()
+	contact := d.memberWithLeader()
 	if contact == nil {
 		d.diagnoseNoLeader(ctx)
 		return
 	}
-	list, err := d.listSettled(ctx, contact.addr)
+	list, err := d.listSettledMembers(ctx, contact.addr)
 	if refused, ok := errors.AsType[*requestError](err); ok && refused.denied {
 		// The token may not list members, which is typical when the doctor runs in a worker's pod. That
 		// says nothing about the cluster's health.
-		d.add(Unknown, "group", "members",
-			"retry with a viewer token: --token-file",
-			"this token cannot list the members: %s", err)
+		fix := "retry with a viewer token: --token-file"
+		d.add(Unknown, "group", "members", fix, "this token cannot list the members: %s", err)
 		return
 	}
 	if err != nil {
-		d.add(Bad, "group", "members",
-			"retry in ten seconds; if the problem persists, check the leader's log",
-			"cannot get the member list from the leader: %s", err)
+		fix := "retry in ten seconds; if the problem persists, check the leader's log"
+		d.add(Bad, "group", "members", fix, "cannot get the member list from the leader: %s", err)
 		return
 	}
 
 	for _, listed := range list {
 		d.checkListedMember(ctx, listed)
 	}
-	d.listing = list
+	d.listedMembers = list
 }
 
 // checkListedMember examines a member of the leader's list, unless it has responded already, and
@@ -73,12 +70,12 @@ func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.Member
 	examined := d.memberByID(id)
 
 	// The member's API address may have a wildcard host such as 0.0.0.0, which cannot be dialed.
-	// withPort then takes the host from another address of the same member.
+	// dialableAddr then takes the host from another address of the same member.
 	reached := raftAddr
 	if examined != nil {
 		reached = examined.addr
 	}
-	apiAddr := withPort(listed.GetApiAddress(), reached)
+	apiAddr := dialableAddr(listed.GetApiAddress(), reached)
 	if apiAddr != "" && examined == nil && !d.ClientOnly {
 		d.examineMember(ctx, apiAddr)
 		examined = d.memberByID(id)
@@ -92,10 +89,10 @@ func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.Member
 	case examined != nil && examined.mayBeSecondCluster(): // examineMember has reported the cause
 	case examined == nil && !listed.GetReachable():
 		silent := time.Duration(listed.GetSilentSeconds() * float64(time.Second))
-		d.add(Bad, "member", id,
-			"start it; if it is gone permanently, for example after a scale-down, remove it: "+
-				"rowlock cluster remove "+id+" --yes",
-			"has not responded to the leader for %s: %s", span(silent), listed.GetProblem())
+		fix := "start it; if it is gone permanently, for example after a scale-down, remove it: " +
+			"rowlock cluster remove " + id + " --yes"
+		d.add(Bad, "member", id, fix,
+			"has not responded to the leader for %s: %s", formatSpan(silent), listed.GetProblem())
 	default:
 		d.diagnoseUnhealthy(listed)
 	}
@@ -108,9 +105,11 @@ const (
 	settleInterval = 250 * time.Millisecond
 )
 
-// listSettled is like listMembers, but retries for up to settleTimeout while a member that
+// listSettledMembers is like listMembers, but retries for up to settleTimeout while a member that
 // responded recently is reported as unhealthy, because the leader may have just been elected.
-func (d *Doctor) listSettled(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
+func (d *Doctor) listSettledMembers(
+	ctx context.Context, addr string,
+) ([]*rowlockv1.MemberState, error) {
 	unhealthy := func(m *rowlockv1.MemberState) bool {
 		return !m.GetHealthy() && m.GetSilentSeconds() < settleTimeout.Seconds()
 	}
@@ -171,18 +170,18 @@ func (d *Doctor) memberByID(id string) *member {
 	return d.findMember(func(m *member) bool { return m.status.GetNodeId() == id })
 }
 
-// ledMember returns a responding member that knows a leader, or nil. It prefers a member that does
-// not suspect itself of having started a second cluster, because such a server may know only the
-// leader of that second cluster.
-func (d *Doctor) ledMember() *member {
-	led := func(m *member) bool { return m.status.GetLeaderId() != "" }
-	original := func(m *member) bool { return led(m) && !m.mayBeSecondCluster() }
-	return cmp.Or(d.findMember(original), d.findMember(led))
+// memberWithLeader returns a responding member that knows a leader, or nil. It prefers a member
+// that does not suspect itself of having started a second cluster, because such a server may know
+// only the leader of that second cluster.
+func (d *Doctor) memberWithLeader() *member {
+	knowsLeader := func(m *member) bool { return m.status.GetLeaderId() != "" }
+	isPreferred := func(m *member) bool { return knowsLeader(m) && !m.mayBeSecondCluster() }
+	return cmp.Or(d.findMember(isPreferred), d.findMember(knowsLeader))
 }
 
-// compare checks that the members agree on the cluster, the leader and the version, and checks the
-// quorum and the clocks.
-func (d *Doctor) compare() {
+// compareMembers checks that the members agree on the cluster, the leader and the version, and
+// checks the quorum and the clocks.
+func (d *Doctor) compareMembers() {
 	if len(d.members) == 0 {
 		return
 	}
@@ -200,8 +199,8 @@ func (d *Doctor) compare() {
 	}
 
 	if all := distinct(clusters); len(all) > 1 {
-		d.add(Bad, "group", "cluster",
-			"list members of only one cluster in --addr, and find out how the second cluster formed, for example from a wiped data directory",
+		fix := "list members of only one cluster in --addr, and find out how the second cluster formed, for example from a wiped data directory"
+		d.add(Bad, "group", "cluster", fix,
 			"the members belong to %d clusters: %s", len(all), strings.Join(all, ", "))
 	}
 
@@ -210,20 +209,20 @@ func (d *Doctor) compare() {
 		// No member knows a leader, which diagnoseNoLeader has already reported.
 	case len(all) > 1:
 		all[0] = cmp.Or(all[0], "nobody") // The empty ID sorts first.
-		d.add(Warning, "group", "leader",
-			"retry in a few seconds, as an election may be in progress; if the problem persists, check the network between the members",
+		fix := "retry in a few seconds, as an election may be in progress; if the problem persists, check the network between the members"
+		d.add(Warning, "group", "leader", fix,
 			"the members disagree about the leader: %s", strings.Join(all, ", "))
 	default:
 		d.good("group", "leader", "%s", all[0])
 	}
 
 	if all := distinct(versions); len(all) > 1 {
-		d.add(Warning, "group", "versions",
-			"finish the upgrade: the feature level rises when all members support it",
+		fix := "finish the upgrade: the feature level rises when all members support it"
+		d.add(Warning, "group", "versions", fix,
 			"the members run different versions: %s", strings.Join(all, ", "))
 	}
 
-	d.quorum()
+	d.checkQuorum()
 	d.checkSuspended()
 	d.checkClockSpread()
 }
@@ -235,17 +234,17 @@ func (d *Doctor) checkSuspended() {
 		return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex())
 	})
 	if since := newest.status.GetSuspendedSince(); since != nil {
-		d.add(Warning, "group", "dispatch",
-			"check the restored state, then run: rowlock cluster resume",
+		fix := "check the restored state, then run: rowlock cluster resume"
+		d.add(Warning, "group", "dispatch", fix,
 			"the cluster has been suspended for %s: it runs no tasks and saves no backups",
-			span(max(0, d.Now().Sub(since.AsTime()))))
+			formatSpan(max(0, d.Now().Sub(since.AsTime()))))
 	}
 }
 
-// quorum reports how many more voters can fail without the loss of quorum.
-func (d *Doctor) quorum() {
+// checkQuorum reports how many more voters can fail without the loss of quorum.
+func (d *Doctor) checkQuorum() {
 	voters, healthy := 0, 0
-	for _, m := range d.listing {
+	for _, m := range d.listedMembers {
 		if m.GetMember().GetRole() == "voter" {
 			voters++
 			if m.GetHealthy() {
@@ -257,31 +256,35 @@ func (d *Doctor) quorum() {
 		return
 	}
 
-	spare := healthy - (voters/2 + 1)
+	spare := healthy - quorumOf(voters)
 	switch {
 	case voters == 1:
-		d.add(Warning, "group", "quorum",
-			"run at least three members: see "+manual.Servers,
+		fix := "run at least three members: see " + manual.Servers
+		d.add(Warning, "group", "quorum", fix,
 			"there is one voter: no tasks are accepted while it is down, and losing its disk loses all tasks")
 	case spare <= 0 && healthy == voters:
-		d.add(Bad, "group", "quorum",
-			"add a member: see "+manual.Servers,
+		fix := "add a member: see " + manual.Servers
+		d.add(Bad, "group", "quorum", fix,
 			"%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
 	case spare <= 0:
-		d.add(Bad, "group", "quorum",
-			"restart the missing members, or remove any that are gone permanently",
+		fix := "restart the missing members, or remove any that are gone permanently"
+		d.add(Bad, "group", "quorum", fix,
 			"%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
 	default:
-		d.good("group", "quorum", "%d of %d voters are healthy: %d may fail", healthy, voters, spare)
+		d.good("group", "quorum",
+			"%d of %d voters are healthy: %d may fail", healthy, voters, spare)
 	}
 }
+
+// quorumOf returns the smallest majority of a number of voters.
+func quorumOf(voters int) int { return voters/2 + 1 }
 
 // checkClockSpread checks the largest difference between the members' clocks.
 func (d *Doctor) checkClockSpread() {
 	var offsets []time.Duration
 	for _, m := range d.members {
-		if m.hasOffset {
-			offsets = append(offsets, m.offset)
+		if m.hasClockOffset {
+			offsets = append(offsets, m.clockOffset)
 		}
 	}
 	if len(offsets) < 2 {
@@ -290,7 +293,7 @@ func (d *Doctor) checkClockSpread() {
 
 	apart := slices.Max(offsets) - slices.Min(offsets)
 	grade, fix := gradeClock(apart)
-	d.add(grade, "clock", "members", fix, "at most %s apart", span(apart))
+	d.add(grade, "clock", "members", fix, "at most %s apart", formatSpan(apart))
 }
 
 // distinct sorts a list in place, and returns it without duplicates.
@@ -360,9 +363,9 @@ func (d *Doctor) surveyVoters(ctx context.Context) voterSurvey {
 
 // diagnoseNoLeader reports why the cluster has no leader.
 func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
-	d.explained = true
+	d.causeReported = true
 	voters := d.surveyVoters(ctx)
-	quorum := voters.total/2 + 1
+	quorum := quorumOf(voters.total)
 
 	// The intact voters are those that are reachable and known to have their data.
 	intact := voters.reachable - len(voters.unchecked)
@@ -371,42 +374,42 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	// quorum of voters is intact.
 	switch {
 	case voters.total == 0:
-		d.add(Bad, "group", "leader",
-			"list all members in --addr, start those that are down, and check that they can reach each other's Raft ports",
+		fix := "list all members in --addr, start those that are down, and check that they can reach each other's Raft ports"
+		d.add(Bad, "group", "leader", fix,
 			"no leader, and the reachable members do not know any voters yet")
 	case voters.total-len(voters.empty) < quorum:
-		d.add(Bad, "group", "leader",
-			"restart them with their previous data directories. Only if those are permanently lost: "+
-				manual.Disaster,
+		fix := "restart them with their previous data directories. Only if those are permanently lost: " +
+			manual.Disaster
+		d.add(Bad, "group", "leader", fix,
 			"no leader: %d of %d voters restarted with empty data directories, and cannot vote: %s",
 			len(voters.empty), voters.total, strings.Join(voters.empty, ", "))
 	case voters.reachable < quorum && voters.reachable+len(voters.moved) >= quorum:
-		d.add(Bad, "group", "leader",
-			"restart them with their previous --raft-addr and --advertise-host, "+
-				"or point those names at them: addresses cannot be updated without a leader",
+		fix := "restart them with their previous --raft-addr and --advertise-host, " +
+			"or point those names at them: addresses cannot be updated without a leader"
+		d.add(Bad, "group", "leader", fix,
 			"no leader: the members are running, but the recorded address is unreachable for %s",
 			strings.Join(voters.moved, ", "))
-	case intact < quorum && intact+len(d.refusing) >= quorum:
-		d.add(Bad, "group", "leader",
-			fixUnverifiedToken,
+	case intact < quorum && intact+len(d.tokenRefusedAt) >= quorum:
+		d.add(Bad, "group", "leader", fixUnverifiedToken,
 			"no leader, and the token was refused at %s, so it is unknown whether the data there is intact or lost",
-			strings.Join(d.refusing, ", "))
+			strings.Join(d.tokenRefusedAt, ", "))
 	case voters.reachable < quorum:
-		fix := fmt.Sprintf("start %s: quorum needs %d more. Only if their disks are permanently lost: %s",
+		fix := fmt.Sprintf(
+			"start %s: quorum needs %d more. Only if their disks are permanently lost: %s",
 			strings.Join(voters.gone, ", "), quorum-voters.reachable, manual.Disaster)
 		d.add(Bad, "group", "leader", fix,
 			"no leader: %d of %d voters respond, and quorum is %d",
 			voters.reachable, voters.total, quorum)
 	case intact < quorum:
-		d.add(Bad, "group", "leader",
-			"list the API addresses of all members in --addr",
+		fix := "list the API addresses of all members in --addr"
+		d.add(Bad, "group", "leader", fix,
 			"no leader: the Raft port is open at %s, but it is unknown whether the data there is intact or lost",
 			strings.Join(voters.unchecked, ", "))
 	default:
-		d.add(Bad, "group", "leader",
-			"retry in ten seconds, as an election may be in progress. If the problem persists, "+
-				"the members cannot reach each other's Raft ports: run the doctor on each member's host, "+
-				"and check firewalls and network policies",
+		fix := "retry in ten seconds, as an election may be in progress. If the problem persists, " +
+			"the members cannot reach each other's Raft ports: run the doctor on each member's host, " +
+			"and check firewalls and network policies"
+		d.add(Bad, "group", "leader", fix,
 			"no leader, although %d of %d voters respond", voters.reachable, voters.total)
 	}
 }

@@ -68,7 +68,7 @@ func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
 			"it responds, but has no contact with the leader and is not replicating")
 	case c != nil && c.GetBehindSeconds() > maxLeaderSilence.Seconds():
 		d.add(Bad, "member", id, again, "it responds, but is not replicating: "+
-			"it has lagged behind the leader for %s", span(time.Duration(c.GetBehindSeconds()*float64(time.Second))))
+			"it has lagged behind the leader for %s", formatSpan(time.Duration(c.GetBehindSeconds()*float64(time.Second))))
 	default:
 		d.add(Bad, "member", id, again, "it responds, but is far behind the leader or still catching up: "+
 			"it has applied entry %d", m.GetAppliedIndex())

@@ -61,38 +61,38 @@ type Doctor struct {
 	// Now returns the current time of this machine.
 	Now func() time.Time
 
-	resolved map[string]bool          // host names that were resolved
-	examined map[string]bool          // API addresses that were examined
-	members  []*member                // members that responded
-	refusing []string                 // API addresses whose members refused the doctor's token
-	listing  []*rowlockv1.MemberState // the leader's member list
+	resolvedHosts  map[string]bool          // host names that were resolved
+	examinedAddrs  map[string]bool          // API addresses that were examined
+	members        []*member                // members that responded
+	tokenRefusedAt []string                 // API addresses whose members refused the doctor's token
+	listedMembers  []*rowlockv1.MemberState // the leader's member list
 
 	backupHealth *rowlockv1.GetBackupHealthResponse // nil if the leader did not report it
 
 	certificates []seenCertificate         // certificates seen so far
 	probes       map[string]authProbe      // how each API address answers a request without a token
 	settings     map[string]memberSettings // the settings that each API address reports
-	owners       map[string]string         // token names by ID; nil if the tokens were not listed
+	tokenNames   map[string]string         // token names by ID; nil if the tokens were not listed
 
-	// explained is set once a finding says why no member is usable or why there is no leader.
+	// causeReported is set once a finding says why no member is usable or why there is no leader.
 	// findMembers then omits its general finding that no member responds.
-	explained bool
+	causeReported bool
 }
 
 // Examine runs the health checks and adds their findings to the report.
 func (d *Doctor) Examine(ctx context.Context) {
-	d.resolved = map[string]bool{}
-	d.examined = map[string]bool{}
+	d.resolvedHosts = map[string]bool{}
+	d.examinedAddrs = map[string]bool{}
 	d.settings = map[string]memberSettings{}
 
 	// The order matters. examineMember and findMembers fill d.members, which later checks read.
-	// work fetches d.backupHealth, which the checks of the backups read.
+	// checkWorkload fetches d.backupHealth, which the checks of the backups read.
 	for _, addr := range d.Addrs {
 		d.examineMember(ctx, addr)
 	}
 	d.findMembers(ctx)
-	d.compare()
-	d.work(ctx)
+	d.compareMembers()
+	d.checkWorkload(ctx)
 
 	if !d.ClientOnly {
 		for _, m := range d.members {
@@ -131,8 +131,8 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	return grpc.NewClient(unixsocket.Target(addr), options...)
 }
 
-// http returns a client and the URL scheme for the members' HTTP ports.
-func (d *Doctor) http() (*http.Client, string) {
+// httpClient returns a client and the URL scheme for the members' HTTP ports.
+func (d *Doctor) httpClient() (*http.Client, string) {
 	if d.TLS == nil {
 		return &http.Client{Timeout: d.timeout()}, "http"
 	}
@@ -141,18 +141,18 @@ func (d *Doctor) http() (*http.Client, string) {
 	return &http.Client{Timeout: d.timeout(), Transport: transport}, "https"
 }
 
-// span formats a duration. Short ones, such as round trips, keep fractions of a millisecond.
-func span(duration time.Duration) string {
+// formatSpan formats a duration. Short ones, such as round trips, keep fractions of a millisecond.
+func formatSpan(duration time.Duration) string {
 	if duration < 10*time.Millisecond {
 		return duration.Round(10 * time.Microsecond).String()
 	}
 	return render.Span(duration)
 }
 
-// withPort returns a dialable form of an address that a member reports for itself. If the host is
-// empty or a wildcard such as 0.0.0.0, it is replaced with the host of reached, the address at
+// dialableAddr returns a dialable form of an address that a member reports for itself. If the host
+// is empty or a wildcard such as 0.0.0.0, it is replaced with the host of reached, the address at
 // which the member was contacted.
-func withPort(addr, reached string) string {
+func dialableAddr(addr, reached string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return addr

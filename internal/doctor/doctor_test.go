@@ -30,7 +30,7 @@ import (
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func newDoctor() *Doctor {
-	return &Doctor{Now: func() time.Time { return noon }, resolved: map[string]bool{}, examined: map[string]bool{}, settings: map[string]memberSettings{}}
+	return &Doctor{Now: func() time.Time { return noon }, resolvedHosts: map[string]bool{}, examinedAddrs: map[string]bool{}, settings: map[string]memberSettings{}}
 }
 
 // only checks that there is exactly one finding, and returns it.
@@ -109,9 +109,9 @@ func TestThresholdGrades(t *testing.T) {
 			d.backupAge(true, float64(noon.Add(-27*time.Hour).Unix()))
 		}, Bad},
 		{"no backup", func(d *Doctor) { d.members = []*member{gauges(nil)}; d.backupAge(true, 0) }, Warning},
-		{"no spare voter", func(d *Doctor) { d.listing = voters(true, true, false); d.quorum() }, Bad},
-		{"a spare voter", func(d *Doctor) { d.listing = voters(true, true, true); d.quorum() }, Good},
-		{"one voter", func(d *Doctor) { d.listing = voters(true); d.quorum() }, Warning},
+		{"no spare voter", func(d *Doctor) { d.listedMembers = voters(true, true, false); d.checkQuorum() }, Bad},
+		{"a spare voter", func(d *Doctor) { d.listedMembers = voters(true, true, true); d.checkQuorum() }, Good},
+		{"one voter", func(d *Doctor) { d.listedMembers = voters(true); d.checkQuorum() }, Warning},
 		{"clocks apart", func(d *Doctor) { d.members = clocks(-time.Second, time.Second); d.checkClockSpread() }, Warning},
 		{"clocks far apart", func(d *Doctor) { d.members = clocks(-4*time.Second, 4*time.Second); d.checkClockSpread() }, Bad},
 		{"clocks together", func(d *Doctor) { d.members = clocks(0, time.Millisecond); d.checkClockSpread() }, Good},
@@ -130,8 +130,8 @@ func TestRemovedMemberIsNoSignOfAnElection(t *testing.T) {
 		{status: &rowlockv1.GetStatusResponse{LeaderId: "n1"}},
 		{status: &rowlockv1.GetStatusResponse{Degraded: "it was removed from the cluster: stop it, or restart it to rejoin"}},
 	}
-	d.listing = voters(true, true)
-	d.compare()
+	d.listedMembers = voters(true, true)
+	d.compareMembers()
 	for _, f := range d.Findings {
 		if strings.Contains(f.Mend, "election") || strings.Contains(f.Mend, "missing members") {
 			t.Errorf("got %+v, want no advice about an election or missing members", f)
@@ -148,7 +148,7 @@ func voters(healthy ...bool) (list []*rowlockv1.MemberState) {
 
 func clocks(offsets ...time.Duration) (list []*member) {
 	for _, o := range offsets {
-		list = append(list, &member{offset: o, hasOffset: true})
+		list = append(list, &member{clockOffset: o, hasClockOffset: true})
 	}
 	return list
 }

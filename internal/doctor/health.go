@@ -27,11 +27,11 @@ import (
 // and to quarantined tasks.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts,
-// expiring tokens and quarantined tasks. It needs only the API port.
-func (d *Doctor) work(ctx context.Context) {
+// checkWorkload reports the leader's verdicts on backups, schedules and queues, quota use, failed
+// alerts, expiring tokens and quarantined tasks. It needs only the API port.
+func (d *Doctor) checkWorkload(ctx context.Context) {
 	var conn *grpc.ClientConn
-	if led := d.ledMember(); led != nil {
+	if led := d.memberWithLeader(); led != nil {
 		conn, _ = d.dial(led.addr) // a failure was already reported when the member was examined
 	}
 	if len(d.members) == 0 {
@@ -50,19 +50,21 @@ func (d *Doctor) work(ctx context.Context) {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
 	}{
-		{"backup", d.backupVerdicts},
-		{"schedule", d.schedules},
-		{"queue", d.queues},
+		{"backup", d.fetchBackupHealth},
+		{"schedule", d.checkSchedules},
+		{"queue", d.checkQueues},
 		{"quota", d.quotas},
-		{"alert", d.alerts},
+		{"alert", d.checkAlerts},
 		{"token", d.tokenExpiry},
-		{"task", d.quarantined}, // last, because it scans the dead letters and may time out
+		{"task", d.checkQuarantinedTasks}, // last: its scan of the dead letters may time out
 	}
 	for _, check := range checks {
 		// err still holds the previous check's error. If that check timed out or found the leader
 		// unavailable, this check would wait for the same leader, so it is skipped and reports the same
 		// error.
-		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable {
+		code := status.Code(err)
+		leaderUnresponsive := code == codes.DeadlineExceeded || code == codes.Unavailable
+		if !leaderUnresponsive {
 			ctx, cancel := context.WithTimeout(ctx, 5*d.timeout())
 			err = check.run(ctx, conn)
 			cancel()
@@ -76,8 +78,8 @@ func (d *Doctor) work(ctx context.Context) {
 	}
 }
 
-// backupVerdicts fetches the leader's verdicts for reportBackupHealth.
-func (d *Doctor) backupVerdicts(ctx context.Context, conn *grpc.ClientConn) error {
+// fetchBackupHealth fetches the leader's verdicts for reportBackupHealth.
+func (d *Doctor) fetchBackupHealth(ctx context.Context, conn *grpc.ClientConn) error {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	resp, err := client.GetBackupHealth(ctx, &rowlockv1.GetBackupHealthRequest{})
 	if err != nil {
@@ -92,35 +94,33 @@ func (d *Doctor) reportBackupHealth() {
 	if d.backupHealth.GetBackups().GetVerdict() == "not_configured" {
 		d.noBackups()
 	}
-	d.backupVerdict("backup", "group", d.backupHealth.GetBackups())
-	d.backupVerdict("archive", "log", d.backupHealth.GetArchive())
+	d.reportBackupVerdict("backup", "group", d.backupHealth.GetBackups())
+	d.reportBackupVerdict("archive", "log", d.backupHealth.GetArchive())
 }
 
-// backupVerdict adds the finding for the backups or the log archive, if they are configured.
-func (d *Doctor) backupVerdict(check, subject string, health *rowlockv1.BackupHealth) {
+// reportBackupVerdict adds the finding for the backups or the log archive, if they are configured.
+func (d *Doctor) reportBackupVerdict(check, subject string, health *rowlockv1.BackupHealth) {
 	// A damaged file needs different advice than a failing destination. The API has no code for that
 	// cause, so it is recognized by the text of the reason.
 	damaged := strings.Contains(health.GetReason(), archive.ErrDamaged.Error())
 	switch {
 	case health.GetUnhealthy() && damaged:
-		d.add(Bad, check, subject,
-			"find out what damaged the file, and check what can be restored: rowlock backup verify --log --from DESTINATION",
-			"%s", phrase(health.GetReason()))
+		fix := "find out what damaged the file, and check what can be restored: rowlock backup verify --log --from DESTINATION"
+		d.add(Bad, check, subject, fix, "%s", asFindingText(health.GetReason()))
 	case health.GetUnhealthy():
-		d.add(Bad, check, subject,
-			"check the destination, which may be full, missing or rejecting the credentials, and the leader's log",
-			"%s", phrase(health.GetReason()))
+		fix := "check the destination, which may be full, missing or rejecting the credentials, and the leader's log"
+		d.add(Bad, check, subject, fix, "%s", asFindingText(health.GetReason()))
 	case health.GetVerdict() == "ok":
-		d.good(check, subject, "%s", phrase(health.GetReason()))
+		d.good(check, subject, "%s", asFindingText(health.GetReason()))
 	case health.GetVerdict() != "not_configured":
-		d.add(Unknown, check, subject, "", "%s", phrase(health.GetReason()))
+		d.add(Unknown, check, subject, "", "%s", asFindingText(health.GetReason()))
 	}
 }
 
-// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works.
-// It also names the healthy schedules whose latest ticks were skipped or missed, because an
+// checkSchedules reports the unhealthy schedules. They are warnings, because the cluster itself
+// works. It also names the healthy schedules whose latest ticks were skipped or missed, because an
 // operator may wonder why those ticks created no task.
-func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
+func (d *Doctor) checkSchedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
 	skipping, paused := 0, 0
 	req := &rowlockv1.ListSchedulesRequest{Limit: 1000}
@@ -136,8 +136,8 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 			}
 			health := schedule.GetHealth()
 			if health == nil {
-				d.add(Unknown, "schedule", "all",
-					"upgrade the servers",
+				fix := "upgrade the servers"
+				d.add(Unknown, "schedule", "all", fix,
 					"the leader does not report the health of schedules")
 				return nil
 			}
@@ -165,6 +165,12 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 // unhealthySchedules chooses the maxNamed schedules that get a finding of their own. It takes the
 // first unhealthy schedule of every queue, then the second of every queue, and so on. Otherwise, an
 // outage of one queue with many schedules could hide a failure in another queue.
+//
+// For example, with a limit of 3:
+//
+//	unhealthy schedules  a1  a2  a3  b1    (in queues a and b)
+//	turn                 1   2   3   1
+//	chosen               a1  b1  a2        (a3 is only counted)
 type unhealthySchedules struct {
 	total   int                 // the number of unhealthy schedules
 	byQueue map[string]int      // the number of unhealthy schedules in each queue
@@ -209,20 +215,19 @@ func (u *unhealthySchedules) add(schedule *rowlockv1.Schedule) {
 func (u *unhealthySchedules) report(d *Doctor) {
 	for _, schedule := range u.named {
 		verdict := strings.ReplaceAll(schedule.health.GetVerdict(), "_", " ")
-		d.add(Warning, "schedule", schedule.name,
-			"see its runs in queue "+schedule.queue+": rowlock schedule get "+schedule.name,
+		fix := "see its runs in queue " + schedule.queue + ": rowlock schedule get " + schedule.name
+		d.add(Warning, "schedule", schedule.name, fix,
 			"%s: %s", verdict, strings.TrimSuffix(schedule.health.GetReason(), "."))
 	}
 	if more := u.total - len(u.named); more > 0 {
-		d.add(Warning, "schedule", "all",
-			"list them: rowlock schedule list --unhealthy --all",
-			"%d more are unhealthy", more)
+		fix := "list them: rowlock schedule list --unhealthy --all"
+		d.add(Warning, "schedule", "all", fix, "%d more are unhealthy", more)
 	}
 }
 
-// queues reports the unhealthy queues. They are warnings, because the cluster itself works, and
-// workers may be scaled to zero on purpose.
-func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
+// checkQueues reports the unhealthy queues. They are warnings, because the cluster itself works,
+// and workers may be scaled to zero on purpose.
+func (d *Doctor) checkQueues(ctx context.Context, conn *grpc.ClientConn) error {
 	// Count the queues by verdict, and apply maxNamed to each count. With a single limit, many queues
 	// that merely have no workers could crowd out a queue with a more serious problem.
 	countByVerdict := map[string]int{}
@@ -238,26 +243,25 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 		verdict := strings.ReplaceAll(health.GetVerdict(), "_", " ")
 		countByVerdict[verdict]++
 		if countByVerdict[verdict] <= maxNamed {
-			d.add(Warning, "queue", queue.GetName(),
-				"see all reasons: rowlock task explain "+health.GetTaskId(),
-				"%s: %s", verdict, phrase(health.GetReason()))
+			fix := "see all reasons: rowlock task explain " + health.GetTaskId()
+			d.add(Warning, "queue", queue.GetName(), fix,
+				"%s: %s", verdict, asFindingText(health.GetReason()))
 		}
 	})
 
 	for _, verdict := range slices.Sorted(maps.Keys(countByVerdict)) {
 		if more := countByVerdict[verdict] - maxNamed; more > 0 {
-			d.add(Warning, "queue", "all",
-				"list them: rowlock queue list --all",
-				"%s: %d more queues", verdict, more)
+			fix := "list them: rowlock queue list --all"
+			d.add(Warning, "queue", "all", fix, "%s: %d more queues", verdict, more)
 		}
 	}
 	warnings.reportRest(d)
 	return err
 }
 
-// quarantined names the tasks that became dead letters because their workers died or reported no
-// outcome.
-func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
+// checkQuarantinedTasks names the tasks that became dead letters because their workers died or
+// reported no outcome.
+func (d *Doctor) checkQuarantinedTasks(ctx context.Context, conn *grpc.ClientConn) error {
 	const where = `reason == "poison"` // the dead-letter reason of a quarantined task
 	req := &rowlockv1.ListTasksRequest{
 		States:      []rowlockv1.Task_State{rowlockv1.Task_dead_letter},
@@ -268,20 +272,21 @@ func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
 	named := 0
 	for {
 		page, err := rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, req)
-		if status.Code(err) == codes.PermissionDenied { // a producer's or worker's token may not list tasks
+		// A producer's or worker's token may not list tasks.
+		if status.Code(err) == codes.PermissionDenied {
 			return nil
 		}
 
 		for _, dead := range page.GetTasks() {
 			if named == maxNamed {
-				d.add(Warning, "task", "all",
-					"list them: rowlock dlq list --where '"+where+"'",
-					"more than %d tasks are quarantined", maxNamed)
+				fix := "list them: rowlock dlq list --where '" + where + "'"
+				d.add(Warning, "task", "all", fix, "more than %d tasks are quarantined", maxNamed)
 				return nil
 			}
 			named++
-			d.add(Warning, "task", dead.GetId(),
-				"check the workers' logs and memory limits, and see: rowlock task explain "+dead.GetId(),
+			fix := "check the workers' logs and memory limits, and see: rowlock task explain " +
+				dead.GetId()
+			d.add(Warning, "task", dead.GetId(), fix,
 				"quarantined in queue %s, because its workers died or reported no outcome",
 				dead.GetQueue())
 		}
@@ -310,9 +315,9 @@ func eachQueue(
 	}
 }
 
-// alerts reports the alerts that cannot be delivered. Only an admin token may list alerts. With
-// ClientOnly, the doctor is not expected to have one, so a denial is not reported.
-func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
+// checkAlerts reports the alerts that cannot be delivered. Only an admin token may list alerts.
+// With ClientOnly, the doctor is not expected to have one, so a denial is not reported.
+func (d *Doctor) checkAlerts(ctx context.Context, conn *grpc.ClientConn) error {
 	client := rowlockv1.NewAlertServiceClient(conn)
 	list, err := client.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
 	if d.ClientOnly && status.Code(err) == codes.PermissionDenied {
@@ -321,17 +326,17 @@ func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
 
 	for _, alert := range list.GetAlerts() {
 		if alert.GetProblem() != "" {
-			d.add(Warning, "alert", alert.GetName(),
-				"repair the webhook, and check it: rowlock alert test "+alert.GetName(),
+			fix := "repair the webhook, and check it: rowlock alert test " + alert.GetName()
+			d.add(Warning, "alert", alert.GetName(), fix,
 				"cannot notify %s: %s", alert.GetWebhook(), alert.GetProblem())
 		}
 	}
 	return err
 }
 
-// phrase converts a sentence from the server to the style of a finding, which starts in lower case
-// and has no final period.
-func phrase(sentence string) string {
+// asFindingText converts a sentence from the server to the style of a finding, which starts in
+// lower case and has no final period.
+func asFindingText(sentence string) string {
 	if sentence == "" {
 		return ""
 	}

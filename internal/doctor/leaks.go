@@ -59,7 +59,7 @@ func (d *Doctor) searchFile(path string) {
 	}
 	for _, found := range secretPattern.FindAllSubmatch(text, -1) {
 		id := string(found[1])
-		switch owner := d.owners[id]; {
+		switch owner := d.tokenNames[id]; {
 		case id == "":
 			d.add(Bad, "leak", path, "chmod o= "+path+", and replace the key", "the file is world-readable and contains a private key")
 		case owner != "":

@@ -70,8 +70,8 @@ func (m metrics) byLimit(name string) map[string]float64 {
 // limits reports the limits that are nearly reached. Only the leader exports their usage.
 func (d *Doctor) limits(ctx context.Context) {
 	for _, m := range d.members {
-		if m.values["rowlock_limit_used"] != nil {
-			d.clusterLimits(m.values)
+		if m.metrics["rowlock_limit_used"] != nil {
+			d.clusterLimits(m.metrics)
 			if err := d.queueLimits(ctx, m.addr); err != nil {
 				d.add(Unknown, "limit", "queues", "", "cannot list the queues: %s", status.Convert(err).Message())
 			}
@@ -98,7 +98,7 @@ func (d *Doctor) clusterLimits(values metrics) {
 		if at, evicts := oldest[name]; !evicts {
 			d.add(Warning, "limit", name, advice.fix, "%s; new ones are refused at the limit", usage)
 		} else if window := d.since(at); window < advice.minWindow {
-			d.add(Warning, "limit", name, advice.fix, "%s cover only the last %s; the oldest are evicted at the limit", usage, span(window))
+			d.add(Warning, "limit", name, advice.fix, "%s cover only the last %s; the oldest are evicted at the limit", usage, formatSpan(window))
 		}
 	}
 }

@@ -22,7 +22,7 @@ func (d *Doctor) dataDir() {
 	info, err := os.Stat(dir)
 	switch {
 	case err != nil:
-		d.add(Bad, "data", dir, "specify the server's --data-dir", "%s", lastCause(err))
+		d.add(Bad, "data", dir, "specify the server's --data-dir", "%s", innermostMessage(err))
 		return
 	case !info.IsDir():
 		d.add(Bad, "data", dir, "specify the directory, not a file in it", "is not a directory")
@@ -37,7 +37,7 @@ func (d *Doctor) dataDir() {
 	took, err := timeFsync(dir)
 	if err != nil {
 		d.add(Bad, "fsync", dir, "make sure that the server's user has write permission and that the "+
-			"disk has free space", "is not writable: %s", lastCause(err))
+			"disk has free space", "is not writable: %s", innermostMessage(err))
 		return
 	}
 	d.fsync(dir, "takes %s", took)
@@ -93,7 +93,7 @@ func (d *Doctor) permissions(dir string, user int) {
 	})
 	switch {
 	case err != nil:
-		d.add(Bad, "files", dir, "run the doctor as the server's user", "%s", lastCause(err))
+		d.add(Bad, "files", dir, "run the doctor as the server's user", "%s", innermostMessage(err))
 	case open != "" && open != "-":
 		d.add(Warning, "files", dir, "chmod -R go= "+dir, "other users can read %s", open)
 	case foreign != "":
@@ -110,7 +110,7 @@ func (d *Doctor) files() {
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
-			d.add(Bad, "files", path, "check that the file exists and that this user can read it", "%s", lastCause(err))
+			d.add(Bad, "files", path, "check that the file exists and that this user can read it", "%s", innermostMessage(err))
 		case isMountedSecret(info):
 			d.good("files", path, "readable only by its owner and this user's group")
 		case info.Mode().Perm()&0o077 != 0:
@@ -134,7 +134,7 @@ func isMountedSecret(info fs.FileInfo) bool {
 func (d *Doctor) certificateFile(path string) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		d.add(Bad, "certificate", path, "check that the file exists and that this user can read it", "%s", lastCause(err))
+		d.add(Bad, "certificate", path, "check that the file exists and that this user can read it", "%s", innermostMessage(err))
 		return
 	}
 	found := false

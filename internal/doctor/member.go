@@ -32,26 +32,32 @@ func isFormingMessage(text string) bool {
 		strings.Contains(text, "waits for its group")
 }
 
-// The round-trip time to a member is that of the fastest of minRoundTrips requests. If all of them
-// are slow, up to maxRoundTrips requests are sent, because this machine may have been briefly busy.
+// The limits on the number of requests that measure the round-trip time to a member.
 const minRoundTrips, maxRoundTrips = 3, 10
+
+// needsAnotherRoundTrip reports whether to send another request, given the number sent so far and
+// the fastest round trip among them. If the first minRoundTrips are all slow, more are sent,
+// because this machine may have been briefly busy.
+func needsAnotherRoundTrip(calls int, best time.Duration) bool {
+	return calls < minRoundTrips || (best > slowRoundTrip && calls < maxRoundTrips)
+}
 
 // member is a member that responded.
 type member struct {
-	addr      string // API address at which it was contacted
-	status    *rowlockv1.GetStatusResponse
-	offset    time.Duration // clock offset from this machine, valid if hasOffset is set
-	hasOffset bool
-	values    metrics // nil if the metrics were not read
-	diskFull  bool    // it lacks disk space for new tasks
+	addr           string // API address at which it was contacted
+	status         *rowlockv1.GetStatusResponse
+	clockOffset    time.Duration // clock offset from this machine, valid if hasClockOffset is set
+	hasClockOffset bool
+	metrics        metrics // nil if the metrics were not read
+	diskFull       bool    // it lacks disk space for new tasks
 }
 
 // examineMember checks the API at addr, and adds the member to d.members if it responds.
 func (d *Doctor) examineMember(ctx context.Context, addr string) {
-	if d.examined[addr] {
+	if d.examinedAddrs[addr] {
 		return
 	}
-	d.examined[addr] = true
+	d.examinedAddrs[addr] = true
 
 	// Each step needs the one before it, and reports its own failure.
 	usable := d.checkPort(ctx, "API", addr)
@@ -68,23 +74,22 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 		return
 	}
 	defer conn.Close()
-	usable = d.health(ctx, conn, addr)
+	usable = d.checkHealth(ctx, conn, addr)
 	if !usable {
 		return
 	}
 	examined := &member{addr: addr}
-	trip := d.measure(ctx, conn, examined)
+	trip := d.measureRoundTrip(ctx, conn, examined)
 	if examined.status == nil {
 		return
 	}
 
 	id := examined.status.GetNodeId()
 	if examined.status.GetRole() == "forming" {
-		d.explained = true // later checks need not report that no member is usable
+		d.causeReported = true // later checks need not report that no member is usable
 		problem := cmp.Or(examined.status.GetDegraded(), "the other servers have not been found")
-		d.add(Bad, "group", id,
-			"start the other servers with the same --join and --bootstrap-expect, and check that they can reach each other's API ports",
-			"it is waiting to join a cluster: %s", problem)
+		fix := "start the other servers with the same --join and --bootstrap-expect, and check that they can reach each other's API ports"
+		d.add(Bad, "group", id, fix, "it is waiting to join a cluster: %s", problem)
 		return
 	}
 
@@ -102,9 +107,9 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	d.members = append(d.members, examined)
 
 	d.checkRoundTrip(examined, trip)
-	d.version(examined)
+	d.checkVersion(examined)
 	d.checkHeldLevel(examined)
-	d.clock(examined)
+	d.checkClock(examined)
 	d.checkAgreedTime(examined)
 	d.checkDegraded(ctx, conn, examined)
 }
@@ -116,7 +121,8 @@ func (d *Doctor) checkRoundTrip(member *member, trip time.Duration) {
 		grade = Warning
 		fix = "latency from this host is high: run workers and producers closer to the servers, and members close to each other"
 	}
-	d.add(grade, "round trip", member.addr, fix, "%s to %s", span(trip), member.status.GetNodeId())
+	d.add(grade, "round trip", member.addr, fix,
+		"%s to %s", formatSpan(trip), member.status.GetNodeId())
 }
 
 // checkDegraded reports the problems that a member states in its status, unless the check of its
@@ -149,9 +155,9 @@ func (m *member) mayBeSecondCluster() bool {
 	return strings.Contains(m.status.GetDegraded(), "members of another cluster keep dialing it")
 }
 
-// health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the
-// member can be examined further.
-func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
+// checkHealth sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether
+// the member can be examined further.
+func (d *Doctor) checkHealth(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 
@@ -163,22 +169,21 @@ func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string)
 		d.diagnoseRequestError(ctx, addr, err)
 		return false
 	case resp.GetStatus() != healthpb.HealthCheckResponse_SERVING:
-		d.add(Bad, "health", addr,
-			"see the cluster findings below: a member is not ready while it has no leader or is shutting down",
-			"it is not ready: %s", resp.GetStatus())
+		fix := "see the cluster findings below: a member is not ready while it has no leader or is shutting down"
+		d.add(Bad, "health", addr, fix, "it is not ready: %s", resp.GetStatus())
 	default:
 		d.good("health", addr, "serving")
 	}
 	return true
 }
 
-// measure requests the member's status several times and returns the shortest round trip. It keeps
-// the status from that request, which gives the most accurate clock offset.
-func (d *Doctor) measure(
+// measureRoundTrip requests the member's status several times and returns the shortest round trip.
+// It keeps the status from that request, which gives the most accurate clock offset.
+func (d *Doctor) measureRoundTrip(
 	ctx context.Context, conn *grpc.ClientConn, member *member,
 ) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
-	for calls := 0; calls < minRoundTrips || (best > slowRoundTrip && calls < maxRoundTrips); calls++ {
+	for calls := 0; needsAnotherRoundTrip(calls, best); calls++ {
 		// A member waits up to LeaderPatience for a leader before it refuses a token. The timeout
 		// allows for that, so that an invalid token is not mistaken for a member that does not respond.
 		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)
@@ -200,21 +205,20 @@ func (d *Doctor) measure(
 		member.status = resp
 		if resp.GetWallTime() != nil {
 			// The member is assumed to have read its clock halfway through the round trip.
-			member.offset = resp.GetWallTime().AsTime().Sub(sent.Add(trip / 2))
-			member.hasOffset = true
+			member.clockOffset = resp.GetWallTime().AsTime().Sub(sent.Add(trip / 2))
+			member.hasClockOffset = true
 		}
 	}
 	return best
 }
 
-// version compares a member's version with this program's.
-func (d *Doctor) version(member *member) {
+// checkVersion compares a member's version with this program's.
+func (d *Doctor) checkVersion(member *member) {
 	id := member.status.GetNodeId()
 	version := member.status.GetVersion()
 	if version != d.Own {
-		d.add(Warning, "version", id,
-			"use the same version as the server, except during an upgrade",
-			"%s, but this program is %s", version, d.Own)
+		fix := "use the same version as the server, except during an upgrade"
+		d.add(Warning, "version", id, fix, "%s, but this program is %s", version, d.Own)
 		return
 	}
 	d.good("version", id, "%s, feature level %d of %d",
@@ -229,29 +233,29 @@ func (d *Doctor) checkHeldLevel(member *member) {
 	switch held := reported.GetMaxFeatureLevel(); {
 	case held == 0 || held >= reported.GetSupportedLevel():
 	case held < reported.GetFeatureLevel():
-		d.add(Warning, "feature level", reported.GetNodeId(),
-			"remove the setting; to return to that level, restore a backup",
+		fix := "remove the setting; to return to that level, restore a backup"
+		d.add(Warning, "feature level", reported.GetNodeId(), fix,
 			"--max-feature-level is %d, but the cluster is already at level %d",
 			held, reported.GetFeatureLevel())
 	default:
-		d.add(Warning, "feature level", reported.GetNodeId(),
-			"when you no longer need to roll back, restart the member without the setting",
+		fix := "when you no longer need to roll back, restart the member without the setting"
+		d.add(Warning, "feature level", reported.GetNodeId(), fix,
 			"held at %d by --max-feature-level; this version supports %d",
 			held, reported.GetSupportedLevel())
 	}
 }
 
-// clock compares a member's clock with this machine's.
-func (d *Doctor) clock(member *member) {
+// checkClock compares a member's clock with this machine's.
+func (d *Doctor) checkClock(member *member) {
 	id := member.status.GetNodeId()
-	if !member.hasOffset {
+	if !member.hasClockOffset {
 		d.add(Unknown, "clock", id, "",
 			"the member runs an older version that does not report its time")
 		return
 	}
-	grade, fix := gradeClock(member.offset)
+	grade, fix := gradeClock(member.clockOffset)
 	d.add(grade, "clock", id, fix, "%s%s from the local clock",
-		sign(member.offset), span(member.offset.Abs()))
+		sign(member.clockOffset), formatSpan(member.clockOffset.Abs()))
 }
 
 func gradeClock(offset time.Duration) (Grade, string) {

@@ -45,11 +45,11 @@ func (d *Doctor) memory(m *member) {
 		d.good("memory", id, "%s", found)
 		return
 	}
-	queue, bytes := m.values.largest("rowlock_memory_largest_queue_bytes")
+	queue, bytes := m.metrics.largest("rowlock_memory_largest_queue_bytes")
 	if queue != "" {
 		found += fmt.Sprintf("; the largest queue is %s (%s)", queue, mebibytes(bytes))
 	}
-	part, _ := m.values.largest("rowlock_memory_backlog_bytes")
+	part, _ := m.metrics.largest("rowlock_memory_backlog_bytes")
 	fix := nodeerror.MemoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
 	switch {
 	case raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}.StepsTakeTurns():

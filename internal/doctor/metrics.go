@@ -61,7 +61,7 @@ func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 
 // checkMetrics fetches a member's metrics, and checks its disk usage, fsync latency and state consistency.
 func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
-	id, addr := m.status.GetNodeId(), withPort(m.status.GetHttpAddress(), m.addr)
+	id, addr := m.status.GetNodeId(), dialableAddr(m.status.GetHttpAddress(), m.addr)
 	if addr == "" {
 		d.add(Unknown, "port", "HTTP of "+id, "", "the member runs an older version that does not report its address")
 		return
@@ -74,34 +74,34 @@ func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
 		return
 	}
 	var err error
-	if m.values, err = d.fetch(ctx, addr, "/metrics"); errors.Is(err, errMetricsDenied) {
+	if m.metrics, err = d.fetch(ctx, addr, "/metrics"); errors.Is(err, errMetricsDenied) {
 		d.add(Unknown, "metrics", addr, "", "%s", err)
 		return
 	}
 	if err != nil {
-		d.add(Bad, "metrics", addr, "check the member's log", "%s", lastCause(err))
+		d.add(Bad, "metrics", addr, "check the member's log", "%s", innermostMessage(err))
 		return
 	}
-	free, known := m.values.gauge("rowlock_disk_free_bytes")
-	total, _ := m.values.gauge("rowlock_disk_size_bytes")
+	free, known := m.metrics.gauge("rowlock_disk_free_bytes")
+	total, _ := m.metrics.gauge("rowlock_disk_size_bytes")
 	if known && total > 0 && !m.diskFull {
 		d.checkDiskUsage(id, uint64(free), uint64(total))
 	}
-	if mean, ok := m.values.mean("rowlock_log_store_seconds", "operation", "store_logs"); ok {
+	if mean, ok := m.metrics.mean("rowlock_log_store_seconds", "operation", "store_logs"); ok {
 		d.fsync(id, "writes to the log take %s on average", mean)
 	}
-	if n, _ := m.values.gauge("rowlock_state_hash_mismatch_total"); n > 0 {
+	if n, _ := m.metrics.gauge("rowlock_state_hash_mismatch_total"); n > 0 {
 		d.add(Bad, "state", id, "a member may have a faulty disk or memory: "+
 			"find the diverged member in the "+
 			"log, and rebuild it", "it has detected state divergence between members, %s", render.Count(uint64(n), "time"))
 	}
-	if n, _ := m.values.gauge("rowlock_checkpoint_failures_total"); n > 0 {
+	if n, _ := m.metrics.gauge("rowlock_checkpoint_failures_total"); n > 0 {
 		d.add(Warning, "state", id, "free disk space", "%s failed for lack of space since it started", render.Count(uint64(n), "checkpoint"))
 	}
 }
 
 func (d *Doctor) fetch(ctx context.Context, addr, path string) (metrics, error) {
-	c, scheme := d.http()
+	c, scheme := d.httpClient()
 	c.Timeout = max(scanTimeout, d.Timeout)
 	url := scheme + "://" + addr + path
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -152,7 +152,7 @@ func (d *Doctor) checkDiskUsage(subject string, free, total uint64) {
 
 func (d *Doctor) fsync(subject, format string, took time.Duration) {
 	grade, fix := gradeBy(took, slowFsync, worstFsync, "every write waits for fsync: use a dedicated local SSD for the data directory")
-	d.add(grade, "fsync", subject, fix, format, span(took))
+	d.add(grade, "fsync", subject, fix, format, formatSpan(took))
 }
 
 func gibibytes(n uint64) string { return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30)) }

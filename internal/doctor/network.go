@@ -24,23 +24,23 @@ const (
 	scanTimeout = 30 * time.Second
 	// slowRoundTrip is the latency above which commits and heartbeats are noticeably delayed.
 	slowRoundTrip = 100 * time.Millisecond
-	// expiresSoon is the remaining lifetime below which a certificate is graded Warning.
-	expiresSoon = 30 * 24 * time.Hour
-	// expiresNow is the remaining lifetime below which a certificate is graded Bad.
-	expiresNow = 3 * 24 * time.Hour
+	// expiryWarning is the remaining lifetime below which a certificate is graded Warning.
+	expiryWarning = 30 * 24 * time.Hour
+	// expiryBad is the remaining lifetime below which a certificate is graded Bad.
+	expiryBad = 3 * 24 * time.Hour
 )
 
 // timeout returns the limit for a DNS lookup, a connection attempt or a simple request.
 func (d *Doctor) timeout() time.Duration { return max(d.Timeout, dialTimeout) }
 
-// resolve looks up the host in addr, and reports whether the address is usable.
-func (d *Doctor) resolve(ctx context.Context, addr string) bool {
+// checkDNS looks up the host in addr, and reports whether the address is usable.
+func (d *Doctor) checkDNS(ctx context.Context, addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		d.add(Bad, "dns", addr, "specify the address as host:port", "%s", err)
 		return false
 	}
-	if net.ParseIP(host) != nil || d.resolved[host] {
+	if net.ParseIP(host) != nil || d.resolvedHosts[host] {
 		return true
 	}
 
@@ -49,16 +49,15 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	start := d.Now()
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
-		d.add(Bad, "dns", host,
-			"check the name, the service and the resolver (/etc/resolv.conf); in Kubernetes, "+
-				"the pod must be running, the headless service must publish not-ready addresses, "+
-				"and network policies must allow port 53",
-			"the name does not resolve: %s", lastCause(err))
+		fix := "check the name, the service and the resolver (/etc/resolv.conf); in Kubernetes, " +
+			"the pod must be running, the headless service must publish not-ready addresses, " +
+			"and network policies must allow port 53"
+		d.add(Bad, "dns", host, fix, "the name does not resolve: %s", innermostMessage(err))
 		return false
 	}
 
-	d.resolved[host] = true
-	d.good("dns", host, "%s in %s", strings.Join(ips, ", "), span(d.Now().Sub(start)))
+	d.resolvedHosts[host] = true
+	d.good("dns", host, "%s in %s", strings.Join(ips, ", "), formatSpan(d.Now().Sub(start)))
 	return true
 }
 
@@ -67,7 +66,7 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	network, address := unixsocket.Split(addr)
 	if network == "tcp" {
-		resolved := d.resolve(ctx, addr)
+		resolved := d.checkDNS(ctx, addr)
 		if !resolved {
 			return false
 		}
@@ -86,13 +85,13 @@ func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 		if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
 			fix = "packets are being dropped: check firewalls and network policies"
 		}
-		d.add(Bad, "port", what+" "+addr, fix, "%s", lastCause(err))
+		d.add(Bad, "port", what+" "+addr, fix, "%s", innermostMessage(err))
 		return false
 	}
 
 	trip := d.Now().Sub(start)
 	_ = conn.Close() // The connection was only a test.
-	d.good("port", what+" "+addr, "open, connected in %s", span(trip))
+	d.good("port", what+" "+addr, "open, connected in %s", formatSpan(trip))
 	return true
 }
 
@@ -109,15 +108,13 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	config.NextProtos = []string{"h2"} // gRPC uses HTTP/2
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
 	if errors.As(err, new(tls.RecordHeaderError)) {
-		d.add(Bad, "tls", addr,
-			"use the API port (default 7300), or omit --tls-ca if the servers do not use TLS",
-			"this port does not use TLS")
+		fix := "use the API port (default 7300), or omit --tls-ca if the servers do not use TLS"
+		d.add(Bad, "tls", addr, fix, "this port does not use TLS")
 		return false
 	}
 	if err != nil {
-		d.add(Bad, "tls", addr,
-			"check that the server's certificate covers this name and is signed by the CA in --tls-ca, and that the clocks are correct",
-			"%s", lastCause(err))
+		fix := "check that the server's certificate covers this name and is signed by the CA in --tls-ca, and that the clocks are correct"
+		d.add(Bad, "tls", addr, fix, "%s", innermostMessage(err))
 		return false
 	}
 	defer conn.Close()
@@ -150,10 +147,10 @@ func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 	left := end.Sub(d.Now())
 	grade, fix := Good, ""
 	switch {
-	case left < expiresNow:
+	case left < expiryBad:
 		grade = Bad
 		fix = "issue a new certificate now: Rowlock servers and workers reload it without a restart"
-	case left < expiresSoon:
+	case left < expiryWarning:
 		grade = Warning
 		fix = "issue a new certificate before it expires"
 	}
@@ -163,7 +160,7 @@ func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 		d.add(grade, check, subject, fix, "expired on %s", when)
 		return
 	}
-	d.add(grade, check, subject, fix, "valid until %s, for %s", when, span(left))
+	d.add(grade, check, subject, fix, "valid until %s, for %s", when, formatSpan(left))
 }
 
 func isTimeout(err error) bool {
@@ -171,8 +168,8 @@ func isTimeout(err error) bool {
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// lastCause returns the text of the innermost error that err wraps.
-func lastCause(err error) string {
+// innermostMessage returns the text of the innermost error that err wraps.
+func innermostMessage(err error) string {
 	for {
 		next := errors.Unwrap(err)
 		if next == nil {

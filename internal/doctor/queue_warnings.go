@@ -20,20 +20,20 @@ func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
 		if w.failing <= maxNamed {
 			d.add(Warning, "queue", name, "see the errors: rowlock dlq groups, and rowlock task list --queue "+name+
 				` --where 'error != ""'. The warning ends with a success, or when the failed tasks are gone`,
-				"failing: %s", phrase(text))
+				"failing: %s", asFindingText(text))
 		}
 	}
 	if text := h.GetHungWarning(); text != "" {
 		w.hung++
 		if w.hung <= maxNamed {
-			d.add(Warning, "queue", name, "see the tasks, and reset them if they hang: rowlock stuck list --queue "+name, "hung: %s", phrase(text))
+			d.add(Warning, "queue", name, "see the tasks, and reset them if they hang: rowlock stuck list --queue "+name, "hung: %s", asFindingText(text))
 		}
 	}
 	if text := h.GetBreakerWarning(); text != "" {
 		w.breaker++
 		if w.breaker <= maxNamed {
 			d.add(Warning, "queue", name, "fix the service that its tasks call, and see: rowlock queue get "+name,
-				"breaker: %s", phrase(text))
+				"breaker: %s", asFindingText(text))
 		}
 	} else {
 		w.otherBreakers += uint64(q.GetOpenBreakers().GetCount())

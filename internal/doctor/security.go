@@ -22,7 +22,7 @@ import (
 // ExamineSecurity checks for unintended access. It probes the members without a token, reads the security settings that they report to
 // admins, and searches local files for secrets. Call it once.
 func (d *Doctor) ExamineSecurity(ctx context.Context) {
-	d.resolved, d.examined = map[string]bool{}, map[string]bool{}
+	d.resolvedHosts, d.examinedAddrs = map[string]bool{}, map[string]bool{}
 	d.settings = map[string]memberSettings{}
 	d.probes = map[string]authProbe{}
 	addrs := d.probeMembers(ctx)
@@ -63,7 +63,7 @@ func (d *Doctor) probeMembers(ctx context.Context) []string {
 // probeOtherMembers probes the members that the leader lists and that are not in d.Addrs, and returns their API addresses.
 func (d *Doctor) probeOtherMembers(ctx context.Context) (addrs []string) {
 	const fix = "retry with an admin token, or list all members in --addr"
-	led := d.ledMember()
+	led := d.memberWithLeader()
 	if led == nil {
 		d.add(Unknown, "settings", "members", fix, "cannot discover the other members: no member has reported a leader")
 		return nil
@@ -73,7 +73,7 @@ func (d *Doctor) probeOtherMembers(ctx context.Context) (addrs []string) {
 		d.add(Unknown, "settings", "members", fix, "cannot discover the other members: %s", err)
 	}
 	for _, m := range list {
-		if api := withPort(m.GetApiAddress(), led.addr); api != "" && d.memberByID(m.GetMember().GetId()) == nil && !d.examined[api] {
+		if api := dialableAddr(m.GetApiAddress(), led.addr); api != "" && d.memberByID(m.GetMember().GetId()) == nil && !d.examinedAddrs[api] {
 			d.probeMember(ctx, api)
 			addrs = append(addrs, api)
 		}
@@ -305,7 +305,7 @@ func (d *Doctor) checkCertificateLifetimes() {
 		if life := s.cert.NotAfter.Sub(s.cert.NotBefore); life > maxCertificateLifetime && !s.cert.IsCA {
 			d.add(Warning, "certificate", s.subject, "issue a certificate for a year or less, "+
 				"for example with 'rowlock cert issue --replace'; no restart is needed",
-				"is valid for a total of %s: a stolen key stays usable until it expires", span(life))
+				"is valid for a total of %s: a stolen key stays usable until it expires", formatSpan(life))
 		}
 	}
 }

@@ -157,7 +157,7 @@ func TestLeaksInWorldReadableFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			d := newDoctor()
-			d.owners, d.Search = map[string]string{"abcdefghij": "billing"}, []string{filepath.Dir(path)}
+			d.tokenNames, d.Search = map[string]string{"abcdefghij": "billing"}, []string{filepath.Dir(path)}
 			d.leaks()
 			f := d.only(t)
 			if leaks := want != "" && Exposed(path) != ""; leaks != (f.Grade == Bad) || (leaks && !strings.Contains(f.Mend, want)) {

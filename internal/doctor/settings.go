@@ -51,7 +51,7 @@ func (d *Doctor) settingsAt(addr string) memberSettings {
 	if settings, ok := d.settings[addr]; ok {
 		return settings
 	}
-	if slices.Contains(d.refusing, addr) {
+	if slices.Contains(d.tokenRefusedAt, addr) {
 		return settingsDenied()
 	}
 	return memberSettings{why: "it does not report its status", fix: fixSettingsPort}

@@ -19,7 +19,7 @@ rowlock_task_waiters 256
 		t.Fatal(err)
 	}
 	d := newDoctor()
-	d.streams(&member{values: values})
+	d.streams(&member{metrics: values})
 	if len(d.Findings) != 1 || !strings.HasPrefix(d.Findings[0].Found, "256 watches") {
 		t.Errorf("got %v, want one finding, about the watches", d.Findings)
 	}

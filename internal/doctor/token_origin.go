@@ -20,23 +20,26 @@ const anonymousName = "anonymous"
 // group of an identity provider. Secrets that are sign-in sessions are not reported.
 func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
 	name := token.GetName()
-	suspect := func(creator string, end *timestamppb.Timestamp) bool {
+	isAnonymousAndValid := func(creator string, end *timestamppb.Timestamp) bool {
 		// A secret without a creator of its own has that of the name. If the name has none either, it
 		// counts as anonymous: before 0.8.0, a server without access control recorded no creator.
 		anonymous := cmp.Or(creator, token.GetCreatedBy(), anonymousName) == anonymousName
 		return anonymous && (end == nil || end.AsTime().After(d.Now()))
 	}
 
-	hasGrant := token.GetSubject()+token.GetGroup() != ""
-	if hasGrant && suspect(token.GetCreatedBy(), token.GetExpiresAt()) {
-		d.add(Warning, "token", name,
-			"rowlock token revoke "+name+"; if you created it, create it again with an admin token",
-			"its OIDC grant was created without authentication")
+	hasGrant := token.GetSubject() != "" || token.GetGroup() != ""
+	if hasGrant && isAnonymousAndValid(token.GetCreatedBy(), token.GetExpiresAt()) {
+		fix := "rowlock token revoke " + name +
+			"; if you created it, create it again with an admin token"
+		d.add(Warning, "token", name, fix, "its OIDC grant was created without authentication")
 	}
 
 	revoke := "unless you created it: rowlock token revoke " + name
 	for _, secret := range token.GetSecrets() {
-		if !secret.GetSession() && suspect(secret.GetCreatedBy(), secret.GetExpiresAt()) {
+		if secret.GetSession() {
+			continue
+		}
+		if isAnonymousAndValid(secret.GetCreatedBy(), secret.GetExpiresAt()) {
 			fix := fmt.Sprintf(
 				"%s; otherwise, with an admin token: rowlock token rotate %s --overlap 0 --out FILE",
 				revoke, name)

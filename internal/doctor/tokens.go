@@ -61,9 +61,9 @@ func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
 		switch left := end.AsTime().Sub(d.Now()); {
 		case end == nil || left.Abs() > tokenNotice:
 		case left > 0:
-			d.add(Warning, "token", t.GetName(), fix, "it expires in %s", span(left))
+			d.add(Warning, "token", t.GetName(), fix, "it expires in %s", formatSpan(left))
 		default:
-			d.add(Warning, "token", t.GetName(), fix, "it expired %s ago", span(-left))
+			d.add(Warning, "token", t.GetName(), fix, "it expired %s ago", formatSpan(-left))
 		}
 	}
 	return err
@@ -83,7 +83,7 @@ func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err e
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, 10*d.timeout())
 	defer cancel()
-	d.owners = map[string]string{}
+	d.tokenNames = map[string]string{}
 	for cursor := ""; ; {
 		resp, err := rowlockv1.NewAccessServiceClient(conn).ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: 1000, Cursor: cursor})
 		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
@@ -94,7 +94,7 @@ func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err e
 		list = append(list, resp.GetTokens()...)
 		for _, t := range resp.GetTokens() {
 			for _, s := range t.GetSecrets() {
-				d.owners[s.GetId()] = t.GetName()
+				d.tokenNames[s.GetId()] = t.GetName()
 			}
 		}
 		cursor = resp.GetNextCursor()
@@ -125,16 +125,16 @@ func (d *Doctor) checkToken(t *rowlockv1.Token) {
 	revoke := "if it is not needed: rowlock token revoke " + name
 	switch {
 	case used.IsZero() && now.Sub(made) > unusedTokenGrace:
-		d.add(Warning, check, name, revoke, "it was created %s ago and has never been used", span(now.Sub(made)))
+		d.add(Warning, check, name, revoke, "it was created %s ago and has never been used", formatSpan(now.Sub(made)))
 		return
 	case !used.IsZero() && now.Sub(used) > maxTokenIdle:
-		d.add(Warning, check, name, revoke, "it was last used %s ago", span(now.Sub(used)))
+		d.add(Warning, check, name, revoke, "it was last used %s ago", formatSpan(now.Sub(used)))
 		return
 	}
 	rotate := fmt.Sprintf("rotate it without downtime: rowlock token rotate %s --ttl 90d --out FILE", name)
 	switch {
 	case now.Sub(made) > maxTokenAge:
-		d.add(Warning, check, name, rotate, "it is %s old", span(now.Sub(made)))
+		d.add(Warning, check, name, rotate, "it is %s old", formatSpan(now.Sub(made)))
 	case life == 0:
 		d.add(Warning, check, name, rotate, "it never expires: if it leaks, it stays usable until it is revoked")
 	}
@@ -153,7 +153,7 @@ func lifetime(life time.Duration) string {
 	if life == 0 {
 		return "ever"
 	}
-	return span(life)
+	return formatSpan(life)
 }
 
 // broadRoles returns the comma-separated roles with which the grants can modify all queues, or "" if there are none.

@@ -31,11 +31,11 @@ func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err erro
 	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
 	switch {
 	case s.Code() == codes.Unavailable && strings.Contains(s.Message(), "cannot verify tokens"): // Its reason is that of any request without a leader.
-		d.explained, d.refusing = true, append(d.refusing, addr)
+		d.causeReported, d.tokenRefusedAt = true, append(d.tokenRefusedAt, addr)
 		d.add(Bad, "token", addr, fixUnverifiedToken,
 			"the member refuses the token, because it has no record of it and no leader to ask: its data directory may be empty")
 	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"): // gRPC also gives these codes to plain HTTP responses.
-		d.explained, d.refusing = true, append(d.refusing, addr)
+		d.causeReported, d.tokenRefusedAt = true, append(d.tokenRefusedAt, addr)
 		if d.Credentials == nil {
 			d.add(Bad, "token", addr, "pass a token with --token-file or ROWLOCK_TOKEN", "the server requires a token: %s", s.Message())
 			return
@@ -68,7 +68,7 @@ func (d *Doctor) diagnoseWrongPort(ctx context.Context, addr, message string) {
 
 // wrongPort reports which port addr is.
 func (d *Doctor) wrongPort(addr, port, fix string) {
-	d.explained = true
+	d.causeReported = true
 	d.add(Bad, "port", "API "+addr, fix, "this is the %s, not its API port", port)
 }
 
@@ -94,7 +94,7 @@ func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr string) bool {
 		}
 	}
 	if d.TLS == nil {
-		d.explained = true
+		d.causeReported = true
 		d.add(Bad, "tls", addr, "specify the servers' CA with --tls-ca or --credentials-dir", "the server uses TLS, but this client has no CA")
 	}
 	return len(d.Findings) > before
@@ -127,7 +127,7 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 	if code, text := d.get(ctx, addr, "/v1/members"); code == http.StatusOK && json.Unmarshal([]byte(text), &list) == nil {
 		for _, m := range list.Members {
 			if m.Member.ID == id && m.API != "" {
-				return "use its API port: --addr " + withPort(m.API, addr)
+				return "use its API port: --addr " + dialableAddr(m.API, addr)
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 
 // get sends an HTTP GET request and returns the status code and the body. The code is 0 if the request failed.
 func (d *Doctor) get(ctx context.Context, addr, path string) (code int, text string) {
-	c, scheme := d.http()
+	c, scheme := d.httpClient()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+addr+path, nil)
 	if err != nil {
 		return 0, ""
