@@ -95,7 +95,7 @@ func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time
 // laneFor returns a lane, and creates it if necessary. Oversized rows have just been refused, so their lane starts with a probe.
 func (b *backlog) laneFor(name laneName) *lane {
 	if b.lanes[name] == nil {
-		b.lanes[name] = &lane{laneName: name, window: outboxBatch}
+		b.lanes[name] = &lane{laneName: name, window: maxBatchRows}
 		if name.oversized && !b.once {
 			b.lanes[name].window = 1
 		}
@@ -170,7 +170,7 @@ func (b *backlog) hasFullBatch(now time.Time) bool {
 	for _, l := range b.lanes {
 		rows += len(l.heads[fresh])
 	}
-	return rows >= outboxBatch
+	return rows >= maxBatchRows
 }
 
 // idleFor returns the time until a row wakes up or a probe is due, up to the limit.

@@ -60,14 +60,14 @@ func (s *simulation) run(d time.Duration, fits func(*entry) bool) {
 				s.requests = append(s.requests, e)
 				if !fits(e) {
 					claimed[e.id] = &outboxRow{noRoom: true}
-					s.put(&entry{position: e.position, id: e.id, keys: e.keys, version: version{state: noRoom}}, e.lane.queue, outboxProbe, s.now)
+					s.put(&entry{position: e.position, id: e.id, keys: e.keys, version: version{state: noRoom}}, e.lane.queue, probeInterval, s.now)
 					break
 				}
 				claimed[e.id] = &outboxRow{enqueued: true}
 				s.remove(e)
 			}
 		}
-		t.pace(claimed, s.now)
+		t.adjustLanes(claimed, s.now)
 		s.reconsider(t.rows()...)
 	}
 }
@@ -168,7 +168,7 @@ func TestRowsInDoubtAreProbedWithTheirChainsDespiteABacklog(t *testing.T) {
 	}
 	longest := 0
 	for range kinds {
-		longest = max(longest, len(s.nextBatch(s.now.Add(outboxProbe)).rows()))
+		longest = max(longest, len(s.nextBatch(s.now.Add(probeInterval)).rows()))
 	}
 	if longest != 10 {
 		t.Errorf("the longest of the next probes has %d rows, want the 10 rows in doubt", longest)

@@ -43,7 +43,7 @@ func (o *Relay) withTimeout(ctx context.Context, request func(context.Context) e
 	err := request(ctx)
 	switch {
 	case err == nil:
-		o.renewed.Store(&start)
+		o.renewedAt.Store(&start)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("%w within %s (%s)", ErrTimeout, o.Timeout, o.TimeoutName)
 	}
@@ -53,7 +53,7 @@ func (o *Relay) withTimeout(ctx context.Context, request func(context.Context) e
 // checkClaim fails if the relay has been silent for too long. Another relay may then have enqueued the rows, and after a long pause the
 // cluster no longer remembers those requests. The wall clock is checked too, because the monotonic clock stops while a machine is suspended.
 func (o *Relay) checkClaim() error {
-	renewed := *o.renewed.Load()
+	renewed := *o.renewedAt.Load()
 	if max(time.Since(renewed), time.Since(renewed.Round(0))) > 2*o.Timeout { // a statement, and the idle time after it
 		return errors.New("the claim on the rows expired while this relay was stalled")
 	}

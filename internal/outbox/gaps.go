@@ -119,7 +119,7 @@ func (x *index) readGaps(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(found)
-	for positions := range slices.Chunk(found, outboxBatch) {
+	for positions := range slices.Chunk(found, maxBatchRows) {
 		page, err := x.lookUp(ctx, positions, true)
 		if err != nil {
 			return err

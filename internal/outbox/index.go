@@ -17,19 +17,32 @@ import (
 // The relay instead reads each row once, and after that only looks up given positions. To notice
 // changes that others make, it also rereads rows at a fixed rate (sweep.go).
 //
-// Invariant: after refresh, if the backlog has a row that still exists, it also has every row with
-// a lower position that was committed before that row became visible. It may have rows that no
-// longer exist, and old versions of rows. The relay corrects such an entry when it tries to claim
-// the row.
+// Invariant: after refresh, the backlog lacks no predecessor of a row that it has. A predecessor of
+// row R is a row with a lower position that was committed before R became visible. The invariant
+// covers only rows that still exist. The backlog may also have deleted rows and old versions of
+// rows, and the relay corrects such an entry when it tries to claim the row.
 //
-// Two rules keep the invariant. A row is added only by the following reads, and never by a lookup
-// of known rows:
+// To keep the invariant, only two reads add rows to the backlog. A lookup of known rows never adds
+// one.
 //
 //   - readTail continues after the last known row, in a statement that proves that this row still
-//     exists. SQLite reuses a position only once all rows from there on are deleted, so nothing new
-//     can hide before such a row.
-//   - readGaps runs after readTail, and reads the skipped positions that a transaction in
-//     PostgreSQL may still commit.
+//     exists. SQLite reuses a position only once all rows from there on are deleted, so no new row
+//     can appear before a row that still exists.
+//   - readGaps runs after readTail, and reads the skipped positions at which a transaction in
+//     PostgreSQL may still commit a row.
+//
+// For example, in PostgreSQL:
+//
+//	database                           relay
+//	row 7 is inserted, not committed
+//	row 8 is inserted and committed    readTail adds 8, and notes the gap at 7
+//	                                   readGaps finds nothing
+//	row 7 is committed
+//	row 9 is inserted and committed    readTail adds 9
+//	                                   readGaps adds 7
+//
+// Row 7 is not a predecessor of row 8, so 8 may be sent first. It is a predecessor of row 9. The
+// statement that sees 9 runs after the commit of 7, so the readGaps that follows cannot miss 7.
 type index struct {
 	backlog
 	relay *Relay
@@ -38,11 +51,11 @@ type index struct {
 	gaps  gaps         // skipped positions at which a row may still be committed
 	sweep sweep
 
-	partial   bool      // the table may have rows after the last entry
-	unchecked bool      // readTail has added rows since checkedAt
-	readTo    int64     // the last position that readTail has added
-	end       int64     // the table's highest position as of checkedAt
-	checkedAt time.Time // when refresh last ran readGaps and readBounds
+	hasUnreadRows   bool      // the table may have rows after the last entry
+	addedSinceCheck bool      // readTail has added rows since checkedAt
+	readTo          int64     // the last position that readTail has added
+	highestPosition int64     // the table's highest position as of checkedAt
+	checkedAt       time.Time // when refresh last ran readGaps and readBounds
 }
 
 // refresh reads new rows until they fill a batch or the table ends.
@@ -51,16 +64,21 @@ func (x *index) refresh(ctx context.Context) error {
 		return err
 	}
 
-	x.partial = true
-	for x.partial && !x.hasFullBatch(time.Now()) {
+	x.hasUnreadRows = true
+	for x.hasUnreadRows && !x.hasFullBatch(time.Now()) {
 		if err := x.readTail(ctx); err != nil {
 			return err
 		}
 	}
 
+	if x.rows.len == 0 {
+		return nil
+	}
+
 	// A new row may have to wait for an earlier row that readTail skipped, so the skipped positions
 	// are read before any new row is sent. Without new rows, once per poll interval is enough.
-	if x.rows.len == 0 || (!x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval) {
+	checkIsDue := x.addedSinceCheck || time.Since(x.checkedAt) >= x.relay.PollInterval
+	if !checkIsDue {
 		return nil
 	}
 
@@ -71,7 +89,7 @@ func (x *index) refresh(ctx context.Context) error {
 	if err := x.readBounds(ctx); err != nil {
 		return err
 	}
-	x.unchecked = false
+	x.addedSinceCheck = false
 	x.checkedAt = now
 	return nil
 }
@@ -81,7 +99,8 @@ func (x *index) refresh(ctx context.Context) error {
 // The page starts at the last entry's own position, so the same statement shows whether that row
 // exists. If it is gone, readTail removes the entry and tries again from an earlier one.
 func (x *index) readTail(ctx context.Context) error {
-	for suspects := 1; ; suspects = min(2*suspects, outboxBatch) {
+	toVerify := 1 // how many earlier entries to verify if the last row is gone
+	for {
 		last := x.rows.last()
 		after := int64(math.MinInt64)
 		if last != nil {
@@ -89,18 +108,18 @@ func (x *index) readTail(ctx context.Context) error {
 		}
 		x.gaps.dropAfter(after)
 
-		page, err := x.readPage(ctx, after, outboxBatch, true /* tasks */)
+		page, err := x.readPage(ctx, after, maxBatchRows, true /* tasks */)
 		if err != nil {
 			return err
 		}
-		partial := len(page) == outboxBatch
+		partial := len(page) == maxBatchRows
 		if last == nil {
-			x.append(after, page, partial)
+			x.appendPage(after, page, partial)
 			return nil
 		}
 		lastExists := len(page) > 0 && page[0].position == last.position && page[0].id == last.id
 		if lastExists {
-			x.append(after, page[1:], partial)
+			x.appendPage(after, page[1:], partial)
 			return nil
 		}
 
@@ -109,29 +128,31 @@ func (x *index) readTail(ctx context.Context) error {
 		x.remove(last)
 		var earlier []*entry
 		previous := x.rows.last()
-		for previous != nil && len(earlier) < suspects {
+		for previous != nil && len(earlier) < toVerify {
 			earlier = append(earlier, previous)
 			previous = x.rows.before(previous.position)
 		}
 		if _, err := x.verify(ctx, earlier); err != nil {
 			return err
 		}
+		toVerify = min(2*toVerify, maxBatchRows)
 	}
 }
 
-// append adds a page of rows that follow the position after, and notes the skipped positions that
-// may still be committed. partial means that the table may have more rows after the page.
-func (x *index) append(after int64, page []record, partial bool) {
+// appendPage adds a page of rows that follow the position after, and notes the skipped positions
+// that may still be committed. partial means that the table may have more rows after the page.
+func (x *index) appendPage(after int64, page []record, partial bool) {
 	for _, row := range page {
-		if row.position > after+1 && x.table.commitsLate() {
+		skipsPositions := row.position > after+1
+		if skipsPositions && x.table.commitsLate() {
 			x.gaps.add(after+1, row.position-1)
 		}
 		x.add(row, 0 /* sleep */)
 		after = row.position
 		x.readTo = row.position
-		x.unchecked = true
+		x.addedSinceCheck = true
 	}
-	x.partial = partial
+	x.hasUnreadRows = partial
 }
 
 // readBounds reads the table's lowest and highest positions. If the backlog lacks the lowest, a row
@@ -145,7 +166,7 @@ func (x *index) readBounds(ctx context.Context) error {
 		return err
 	}
 
-	x.end = slices.Max(bounds)
+	x.highestPosition = slices.Max(bounds)
 	lowest := slices.Min(bounds)
 	if x.rows.at(lowest) == nil {
 		x.rewind(lowest)
@@ -164,7 +185,7 @@ func (x *index) rewind(position int64) {
 	}
 	for e := x.rows.from(position); e != nil; e = x.rows.from(position) {
 		x.remove(e)
-		x.partial = true
+		x.hasUnreadRows = true
 	}
 }
 
@@ -176,18 +197,19 @@ func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err
 	if err != nil {
 		return false, err
 	}
-	return x.compare(ctx, entries, found)
+	return x.reloadChanged(ctx, entries, found)
 }
 
-// compare is like verify, for a caller that has already read the entries' rows into found.
-func (x *index) compare(
+// reloadChanged is like verify, for a caller that has already read the entries' rows into found.
+func (x *index) reloadChanged(
 	ctx context.Context, entries []*entry, found []record,
 ) (cleared bool, err error) {
 	var changed []*entry
-	for known, row := range x.match(entries, found) {
+	for known, row := range x.pairWithRows(entries, found) {
 		if row.version != known.version {
 			changed = append(changed, known)
-			cleared = cleared || (known.state != waiting && row.state == waiting)
+			errorCleared := known.state != waiting && row.state == waiting
+			cleared = cleared || errorCleared
 		}
 	}
 	return cleared, x.reload(ctx, changed, 0 /* sleep */)
@@ -200,14 +222,14 @@ func (x *index) reload(ctx context.Context, entries []*entry, sleep time.Duratio
 	if err != nil {
 		return err
 	}
-	for _, row := range x.match(entries, found) {
+	for _, row := range x.pairWithRows(entries, found) {
 		x.add(row, sleep)
 	}
 	return nil
 }
 
-// match yields each entry with its row, and removes the entries that have none.
-func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record] {
+// pairWithRows yields each entry with its row, and removes the entries that have none.
+func (x *index) pairWithRows(entries []*entry, found []record) iter.Seq2[*entry, record] {
 	byPosition := make(map[int64]record, len(found))
 	for _, row := range found {
 		byPosition[row.position] = row
@@ -235,8 +257,9 @@ func (x *index) add(row record, sleep time.Duration) {
 
 	// A row that was refused for lack of capacity needs no backoff, because its lane limits the
 	// retries. A relay of version 0.7.0 may nevertheless have stored a long one, which is cut short.
-	if (row.state == noRoom || row.state == oversized) && !x.once {
-		row.dueIn = min(row.dueIn, outboxProbe)
+	lackedCapacity := row.state == noRoom || row.state == oversized
+	if lackedCapacity && !x.once {
+		row.dueIn = min(row.dueIn, probeInterval)
 	}
 
 	added := &entry{

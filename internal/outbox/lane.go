@@ -22,7 +22,7 @@ type laneName struct {
 // lane paces the rows of one queue, except for fresh heads: only a request shows whether a row needs room.
 //
 // After a batch in which the queue refused a row for lack of room, the next batch has twice as many paced rows as the queue accepted. If it
-// accepted none, the lane sends one, the probe, per outboxProbe. A batch without refusals can only widen the window. So the refusals are at
+// accepted none, the lane sends one, the probe, per probeInterval. A batch without refusals can only widen the window. So the refusals are at
 // most proportional to the rows, plus the probes.
 //
 // A refused row rejoins its lane at the end, so the probe rotates, and a large row does not hold back smaller ones.
@@ -91,7 +91,7 @@ func (l *lane) adjust(accepted, refused int, now time.Time) {
 	case refused == 0:
 		l.window = max(l.window, 2*accepted)
 	case accepted == 0:
-		l.window, l.probeAt = 1, now.Add(outboxProbe)
+		l.window, l.probeAt = 1, now.Add(probeInterval)
 	default:
 		l.window = 2 * accepted
 	}

@@ -27,8 +27,8 @@ func (m *Monitor) publish(x *index) {
 	if first := x.rows.first(); first != nil {
 		s.OldestSeen = first.seen
 	}
-	if x.partial {
-		s.Waiting += int(max(0, x.end-x.readTo))
+	if x.hasUnreadRows {
+		s.Waiting += int(max(0, x.highestPosition-x.readTo))
 	}
 	m.last.Store(&s)
 }

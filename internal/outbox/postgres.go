@@ -60,7 +60,7 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 	// Step 1 sets sent_at where it is NULL. now() is constant within a transaction, so sent_at equals
 	// now() in the rows where this statement has set it.
 	mark := "UPDATE " + o.Table.Quoted() + " SET sent_at = coalesce(sent_at, now())" +
-		" WHERE id = ANY (ARRAY(SELECT id FROM " + o.unlocked(ids) + "))" +
+		" WHERE id = ANY (ARRAY(SELECT id FROM " + o.lockingClause(ids) + "))" +
 		" RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END"
 	marked, err := o.query(ctx, mark)
 	if err != nil || len(marked) == 0 {
@@ -68,7 +68,8 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 	}
 	ownMark := map[string]string{} // by row ID, the sent_at that this claim has set, or ""
 	for _, row := range marked {
-		ownMark[row[0]] = row[1]
+		id, sentAt := row[0], row[1]
+		ownMark[id] = sentAt
 	}
 
 	// Step 2 locks the rows. Another relay may have handled a row since step 1, so sent_at is read
@@ -78,8 +79,8 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 		return nil, err
 	}
 	lock := "SELECT id::text, task::text, extract(epoch FROM sent_at)::text," +
-		" (sent_at < now() - " + interval(outboxResendWindow) + ")::text" +
-		" FROM " + o.unlocked(slices.Collect(maps.Keys(ownMark)))
+		" (sent_at < now() - " + interval(resendWindow) + ")::text" +
+		" FROM " + o.lockingClause(slices.Collect(maps.Keys(ownMark)))
 	rows, err := o.query(ctx, lock)
 	if err != nil {
 		return nil, err
@@ -87,13 +88,13 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 
 	claimed := map[string]*outboxRow{}
 	for _, row := range rows {
-		id, sentAt := row[0], row[2]
+		id, task, sentAt, tooOld := row[0], row[1], row[2], row[3]
 		if sentAt == "" {
 			continue // another relay has cleared sent_at in the meantime
 		}
 		own := sentAt == ownMark[id]
-		forgotten := row[3] == "true"
-		claimed[id] = claimedRow(id, row[1], sentAt, own, forgotten)
+		forgotten := tooOld == "true"
+		claimed[id] = claimedRow(id, task, sentAt, own, forgotten)
 	}
 	if len(claimed) == 0 {
 		return nil, o.withTimeout(ctx, o.DB.Commit)
@@ -101,11 +102,11 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 	return claimed, nil
 }
 
-// unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that
-// no other relay has locked.
-func (o *postgres) unlocked(ids []string) string {
+// lockingClause returns the end of a SELECT that locks those of the given rows that may be sent and
+// that no other relay has locked.
+func (o *postgres) lockingClause(ids []string) string {
 	return o.Table.Quoted() + " WHERE " + hasID(ids) +
-		" AND " + sendable("retry_at <= "+o.retryCutoff, o.probing) +
+		" AND " + sendableCondition("retry_at <= "+o.retryCutoff, o.probing) +
 		" ORDER BY position FOR UPDATE SKIP LOCKED"
 }
 
@@ -162,7 +163,7 @@ func (o *postgres) hold(ctx context.Context, work func(context.Context)) error {
 
 func (o *postgres) finish(ctx context.Context, enqueued []string, updates []update) error {
 	if len(updates) > 0 {
-		if err := o.update(ctx, updates); err != nil {
+		if err := o.updateRows(ctx, updates); err != nil {
 			return err
 		}
 	}
@@ -175,13 +176,14 @@ func (o *postgres) finish(ctx context.Context, enqueued []string, updates []upda
 	return o.withTimeout(ctx, o.DB.Commit)
 }
 
-// update records the results of the rows that were not enqueued, in one statement.
-func (o *postgres) update(ctx context.Context, updates []update) error {
+// updateRows records the results of the rows that were not enqueued, in one statement.
+func (o *postgres) updateRows(ctx context.Context, updates []update) error {
 	encoding, err := o.query(ctx, "SELECT current_setting('server_encoding')")
 	if err != nil {
 		return err
 	}
-	if encoding[0][0] != "UTF8" { // another encoding may be unable to store characters outside ASCII
+	// An encoding other than UTF-8 may be unable to store characters outside ASCII.
+	if encoding[0][0] != "UTF8" {
 		for i := range updates {
 			updates[i].Error = strings.Map(asciiOnly, updates[i].Error)
 		}
@@ -210,8 +212,8 @@ func (o *postgres) update(ctx context.Context, updates []update) error {
 		sent_at = CASE WHEN r.clear THEN NULL WHEN r.renew THEN now() ELSE t.sent_at END
 		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, probe boolean, clear boolean, renew boolean)
 		WHERE t.id = r.id AND t.%s`, o.Table.Quoted(),
-		interval(outboxProbe), interval(outboxFirstRetry),
-		interval(outboxLastRetry), interval(outboxLastResend),
+		interval(probeInterval), interval(firstRetryDelay),
+		interval(maxRetryDelay), interval(maxResendDelay),
 		hasID(ids))
 	return o.exec(ctx, statement, string(list))
 }

@@ -17,7 +17,7 @@ type record struct {
 	position int64
 	id       string
 	version
-	dueIn time.Duration // until its retry, up to outboxLastRetry
+	dueIn time.Duration // until its retry, up to maxRetryDelay
 	task  string        // empty if it was not requested or the row is parked
 }
 
@@ -41,7 +41,7 @@ func (x *index) read(ctx context.Context, withTask, where string) ([]record, err
 		WHEN error LIKE '%%%s' THEN %d WHEN error LIKE '%%%s%%' THEN %d WHEN %s THEN %d ELSE %d END,
 		tries, CASE WHEN sent_at IS NULL THEN 0 ELSE 1 END, %s, %s, %s,
 		CASE WHEN %s AND (error IS NULL OR retry_at IS NOT NULL) THEN %s END FROM %s WHERE %s`,
-		waiting, parked, holdsNothing, lasting, neverFits, oversized, refusedForRoom, noRoom, temporary, sql.id, sql.retryAt, sql.now,
+		waiting, parked, noWaitSuffix, lasting, neverFitsText, oversized, refusedForRoom, noRoom, temporary, sql.id, sql.retryAt, sql.now,
 		withTask, sql.task, x.relay.Table.Quoted(), where))
 	records := make([]record, len(rows))
 	for i := 0; i < len(rows) && err == nil; i++ {
@@ -67,7 +67,7 @@ func parseRecord(row []string) (r record, err error) {
 			r.retryAt = math.Inf(1) // SQLite orders text after all numbers
 		}
 		now, err := strconv.ParseFloat(row[6], 64)
-		r.dueIn = time.Duration(max(0, min(r.retryAt-now, outboxLastRetry.Seconds())) * float64(time.Second))
+		r.dueIn = time.Duration(max(0, min(r.retryAt-now, maxRetryDelay.Seconds())) * float64(time.Second))
 		return r, err
 	}
 	return r, nil

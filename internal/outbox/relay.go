@@ -25,36 +25,36 @@ import (
 // the table with its error, and is retried at its retry_at or left for an operator.
 
 const (
-	// outboxBatch is the maximum number of rows in one batch.
-	outboxBatch = 500
-	// outboxCalls is the maximum number of concurrent enqueue requests.
-	outboxCalls = 64
-	// outboxChain is the maximum number of rows of one key in a batch. They are sent one after the
+	// maxBatchRows is the maximum number of rows in one batch.
+	maxBatchRows = 500
+	// maxConcurrentRequests is the maximum number of concurrent enqueue requests.
+	maxConcurrentRequests = 64
+	// maxChainRows is the maximum number of rows of one key in a batch. They are sent one after the
 	// other, while the next batch waits.
-	outboxChain = 64
+	maxChainRows = 64
 
-	// outboxMaxBackoff is the longest wait after an error.
-	outboxMaxBackoff = 30 * time.Second
-	// outboxResendWindow is how long after its first send a row with an unknown outcome may be sent
+	// maxErrorBackoff is the longest wait after an error.
+	maxErrorBackoff = 30 * time.Second
+	// resendWindow is how long after its first send a row with an unknown outcome may be sent
 	// again. The servers remember a request ID for a day, and a later request could create a
 	// duplicate. If they evict the ID earlier, they respond with request_forgotten.
-	outboxResendWindow = 23 * time.Hour
-	// outboxFirstRetry is the delay before a rejected row is retried. The delay doubles with each
-	// retry, up to outboxLastRetry.
-	outboxFirstRetry = 10 * time.Second
-	outboxLastRetry  = time.Hour
-	// outboxLastResend replaces outboxLastRetry for a row that an earlier request may have enqueued.
+	resendWindow = 23 * time.Hour
+	// firstRetryDelay is the delay before a rejected row is retried. The delay doubles with each
+	// retry, up to maxRetryDelay.
+	firstRetryDelay = 10 * time.Second
+	maxRetryDelay   = time.Hour
+	// maxResendDelay replaces maxRetryDelay for a row that an earlier request may have enqueued.
 	// Such a row must be sent again while the servers remember its request ID, and busy servers
 	// forget request IDs within an hour.
-	outboxLastResend = 5 * time.Minute
+	maxResendDelay = 5 * time.Minute
 
-	// outboxProbe is the time between probes. A probe is the retry of one row, which finds out
+	// probeInterval is the time between probes. A probe is the retry of one row, which finds out
 	// whether a queue that was full, draining or over its quota accepts tasks again.
-	outboxProbe = time.Second
-	// outboxGrace is how long a stopping relay continues its batch. An unfinished batch leaves rows
-	// whose outcome is unknown, and these need an operator if no relay sends them again within
-	// outboxResendWindow.
-	outboxGrace = 3 * time.Second
+	probeInterval = time.Second
+	// stopGracePeriod is how long a stopping relay continues its batch. An unfinished batch leaves
+	// rows whose outcome is unknown, and these need an operator if no relay sends them again within
+	// resendWindow.
+	stopGracePeriod = 3 * time.Second
 )
 
 // The errors of a database that cannot serve as an outbox.
@@ -87,7 +87,7 @@ type Relay struct {
 	Log     *slog.Logger
 	Monitor *Monitor
 
-	renewed atomic.Pointer[time.Time] // when the last successful statement was sent
+	renewedAt atomic.Pointer[time.Time] // when the last successful statement was sent
 }
 
 // dialect is how one kind of database keeps the rows.
@@ -129,15 +129,15 @@ type expressions struct {
 	retryAt, now string // in Unix seconds; a retry is due if retryAt is not after now
 }
 
-// sendable returns the SQL condition for a row that may be claimed: it has no error, or it meets
-// due, the condition for a retry that is due. With probing, a row that was refused for lack of
-// capacity may be claimed before its retry_at, because the relay limits those retries itself.
-func sendable(due string, probing bool) string {
+// sendableCondition returns the SQL condition for a row that may be claimed: it has no error, or it
+// meets due, the condition for a retry that is due. With probing, a row that was refused for lack
+// of capacity may be claimed before its retry_at, because the relay limits those retries itself.
+func sendableCondition(due string, probing bool) string {
 	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)",
 		due, probing, refusedForRoom)
 }
 
-func (o *Relay) dialect() dialect {
+func (o *Relay) newDialect() dialect {
 	if _, ok := o.Table.(library.SQLiteTable); ok {
 		return &sqlite{Relay: o, now: time.Now, probing: true}
 	}
@@ -151,7 +151,7 @@ type run struct {
 }
 
 func (o *Relay) newRun() *run {
-	return &run{index: index{relay: o, table: o.dialect(), seed: maphash.MakeSeed()}}
+	return &run{index: index{relay: o, table: o.newDialect(), seed: maphash.MakeSeed()}}
 }
 
 // Check fails unless the database responds and has the outbox table.
@@ -160,17 +160,17 @@ func (o *Relay) Check(ctx context.Context) error {
 	if err := o.DB.Connect(ctx); err != nil {
 		return err
 	}
-	return o.dialect().check(ctx)
+	return o.newDialect().check(ctx)
 }
 
 // Run relays rows until ctx is cancelled.
 func (o *Relay) Run(ctx context.Context) {
 	defer o.DB.Release(ctx)
 
-	// A batch may continue for outboxGrace after ctx is cancelled.
+	// A batch may continue for stopGracePeriod after ctx is cancelled.
 	working, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(outboxGrace, abort) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGracePeriod, abort) })()
 
 	o.Log.Info("waiting for tasks", "table", o.Table)
 	run := o.newRun()
@@ -184,7 +184,7 @@ func (o *Relay) Run(ctx context.Context) {
 		wait := backoff
 		if err != nil {
 			o.Log.Warn("cannot relay the outbox table; retrying", "error", err, "after", wait)
-			backoff = min(2*backoff, max(outboxMaxBackoff, o.PollInterval))
+			backoff = min(2*backoff, max(maxErrorBackoff, o.PollInterval))
 		} else {
 			if done.Enqueued > 0 {
 				o.Log.Info("rows were deleted from the table", "enqueued", done.Enqueued)
@@ -239,7 +239,7 @@ func (r *run) step(ctx context.Context) (done Drained, idle bool, err error) {
 		r.relay.Monitor.publish(&r.index)
 		batch := r.nextBatch(time.Now())
 		if len(batch.chains) == 0 {
-			return done, !r.partial, nil
+			return done, !r.hasUnreadRows, nil
 		}
 		done, err = r.relayBatch(ctx, batch)
 
@@ -278,19 +278,21 @@ func (r *run) relayBatch(ctx context.Context, batch *batch) (done Drained, err e
 		if err := r.table.finish(ctx, enqueued, updates); err != nil {
 			return done, err
 		}
-		done = Drained{Enqueued: len(enqueued), Refused: r.warn(updates)}
+		done = Drained{Enqueued: len(enqueued), Refused: r.logRejections(updates)}
 	}
 
 	// Once tries each row at most once, so it has no retries to slow down.
 	if !r.once {
-		batch.pace(claimed, time.Now())
+		batch.adjustLanes(claimed, time.Now())
 	}
-	return done, cmp.Or(sendErr, r.learn(ctx, batch, claimed))
+	return done, cmp.Or(sendErr, r.updateBacklog(ctx, batch, claimed))
 }
 
-// learn updates the backlog after a batch. A row that could not be claimed is gone, has changed, or
-// is locked by another relay.
-func (r *run) learn(ctx context.Context, batch *batch, claimed map[string]*outboxRow) error {
+// updateBacklog updates the backlog after a batch. A row that could not be claimed is gone, has
+// changed, or is locked by another relay.
+func (r *run) updateBacklog(
+	ctx context.Context, batch *batch, claimed map[string]*outboxRow,
+) error {
 	var updated, missed []*entry
 	for _, entry := range batch.rows() {
 		switch row := claimed[entry.id]; {
@@ -309,19 +311,21 @@ func (r *run) learn(ctx context.Context, batch *batch, claimed map[string]*outbo
 
 	// The missed rows are not tried again at once, or the relay would spin on rows that another relay
 	// has locked.
-	return r.reload(ctx, missed, min(r.relay.PollInterval, outboxProbe))
+	return r.reload(ctx, missed, min(r.relay.PollInterval, probeInterval))
 }
 
-// warn logs the rejected rows among the updates, and returns their number. A full queue refuses a
-// probe every second, so if all rejections are for lack of capacity, it logs at most once a minute.
-func (r *run) warn(updates []update) int {
+// logRejections logs the rejected rows among the updates, and returns their number. A full queue
+// refuses a probe every second, so if all rejections are for lack of capacity, it logs at most once
+// a minute.
+func (r *run) logRejections(updates []update) int {
 	rejected := slices.DeleteFunc(updates, func(u update) bool { return u.Error == "" })
 	if len(rejected) == 0 {
 		return 0
 	}
 
 	first := slices.IndexFunc(rejected, func(u update) bool { return !u.Probe })
-	if first >= 0 || time.Since(r.warnedAt) >= time.Minute {
+	allLackCapacity := first < 0
+	if !allLackCapacity || time.Since(r.warnedAt) >= time.Minute {
 		r.relay.Log.Warn("rejected rows remain in the table with their errors",
 			"rows", len(rejected), "first", rejected[max(0, first)].Error)
 		r.warnedAt = time.Now()

@@ -26,10 +26,10 @@ import (
 // earliest time at which that can have happened. The servers forget request IDs, so a row with an
 // old sent_at cannot be sent again without the risk of a duplicate.
 
-// holdsNothing is appended to the error of a row that has a key and is retried after a lasting
+// noWaitSuffix is appended to the error of a row that has a key and is retried after a lasting
 // rejection. The table has no column for the kind of rejection, so relays recognize this text to
 // learn that later rows need not wait.
-const holdsNothing = "; later rows with its key do not wait for it"
+const noWaitSuffix = "; later rows with its key do not wait for it"
 
 // refusedForRoom is the SQL condition for a row that was refused for lack of capacity, with the
 // reason queue_full, draining or quota_exceeded. The table has no column for the reason, so the
@@ -39,16 +39,16 @@ const refusedForRoom = `(error LIKE 'queue "%" is full: %' ` +
 	`OR error LIKE 'queue "%" is being drained: %' ` +
 	`OR error LIKE 'quota "%" has % of at most %')`
 
-// neverFits is part of the servers' message if the payload alone exceeds the queue's max_bytes.
-const neverFits = " bytes can never fit: "
+// neverFitsText is part of the servers' message if the payload alone exceeds the queue's max_bytes.
+const neverFitsText = " bytes can never fit: "
 
 // outboxRow is a claimed row and the result of sending it.
 type outboxRow struct {
-	id, task string
-	claim    string    // in SQLite, the row's number of claims, including this one
-	sentAt   time.Time // no request for this row was applied before this time
-	inDoubt  bool      // a request for this row may have been applied, or may still be on its way
-	edited   bool      // the task changed after the relay read its keys, so it must be read again
+	id, task   string
+	claimCount string    // in SQLite, the row's number of claims, including this one
+	sentAt     time.Time // no request for this row was applied before this time
+	inDoubt    bool      // a request for this row may have been applied, or may still be on its way
+	edited     bool      // the task changed after the relay read its keys, so it must be read again
 
 	enqueued   bool
 	refusal    string // why the row was not enqueued
@@ -59,7 +59,7 @@ type outboxRow struct {
 }
 
 // claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has
-// set sent_at. forgotten means that sent_at is older than outboxResendWindow.
+// set sent_at. forgotten means that sent_at is older than resendWindow.
 func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 	unix, err := strconv.ParseFloat(sentAt, 64)
 	row := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}
@@ -87,7 +87,11 @@ func (l *outboxRow) markUnknown() {
 // The row may have a sent_at without ever having been sent, because a relay may have claimed both
 // rows and then died. If no request for holder was applied, no relay has sent the row since
 // holder's sent_at. So if the row's sent_at is not older than holder's, no request was applied for
-// the row either.
+// the row either. For example, if no request for holder was applied:
+//
+//	holder's sent_at  the row's sent_at  conclusion
+//	10:00             10:00              no request for the row was applied
+//	10:00             09:00              one may have been applied between 09:00 and 10:00
 func (l *outboxRow) waitFor(holder *outboxRow) {
 	l.notApplied = holder.notApplied && !l.sentAt.Before(holder.sentAt)
 }
@@ -97,23 +101,23 @@ type update struct {
 	ID    string `json:"id"`
 	Error string `json:"error,omitempty"` // empty if the row was not rejected
 	Again bool   `json:"again"`           // retry the row automatically
-	Probe bool   `json:"probe"`           // no capacity: retry after outboxProbe, without backoff
+	Probe bool   `json:"probe"`           // no capacity: retry after probeInterval, without backoff
 	Clear bool   `json:"clear"`           // clear sent_at
-	Renew bool   `json:"renew"`           // unless Clear is set, move sent_at to the time of the claim
-	Claim string `json:"claim,omitempty"` // outboxRow.claim; only for SQLite
+	Renew bool   `json:"renew"`           // unless Clear is set, move sent_at to the claim's time
+	Claim string `json:"claim,omitempty"` // outboxRow.claimCount; only for SQLite
 }
 
-// update returns the row's update, without the NUL characters that databases cannot store.
-func (l *outboxRow) update() update {
-	why := strings.ReplaceAll(l.refusal, "\x00", "")
+// toUpdate returns the row's update, without the NUL characters that databases cannot store.
+func (l *outboxRow) toUpdate() update {
+	refusal := strings.ReplaceAll(l.refusal, "\x00", "")
 	return update{
 		ID:    l.id,
-		Error: why,
+		Error: refusal,
 		Again: l.retry,
 		Probe: l.noRoom,
 		Clear: !l.inDoubt,
 		Renew: l.notApplied,
-		Claim: l.claim,
+		Claim: l.claimCount,
 	}
 }
 
@@ -122,7 +126,7 @@ func (l *outboxRow) update() update {
 func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
 	newTask, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
-		l.refuse(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
+		l.recordRefusal(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
 		return nil //nolint:nilerr // the error concerns only this row
 	}
 
@@ -141,9 +145,9 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 	}
 
 	result := resp.GetResults()[0].GetError()
-	l.enqueued = result.GetCode() == 0
+	l.enqueued = codes.Code(result.GetCode()) == codes.OK
 	if !l.enqueued {
-		l.refuse(newTask, &client.Error{
+		l.recordRefusal(newTask, &client.Error{
 			Code:    codes.Code(result.GetCode()),
 			Reason:  result.GetReason(),
 			Message: result.GetMessage(),
@@ -171,13 +175,14 @@ func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
 	case failure.Reason == "request_forgotten":
 		l.markUnknown()
 	default:
-		l.refuse(newTask, failure)
+		l.recordRefusal(newTask, failure)
 	}
 	return nil
 }
 
-// refuse records why the row's task was not enqueued. newTask is nil if it could not be parsed.
-func (l *outboxRow) refuse(newTask *rowlockv1.NewTask, failure *client.Error) {
+// recordRefusal records why the row's task was not enqueued. newTask is nil if it could not be
+// parsed.
+func (l *outboxRow) recordRefusal(newTask *rowlockv1.NewTask, failure *client.Error) {
 	l.refusal = cmp.Or(failure.Message, failure.Code.String())
 	l.noRoom = failure.Reason == "queue_full" || failure.Reason == "draining" ||
 		failure.Reason == "quota_exceeded"
@@ -197,9 +202,9 @@ func (l *outboxRow) refuse(newTask *rowlockv1.NewTask, failure *client.Error) {
 		l.holdsKeys = true
 	}
 
-	hasKey := newTask.GetSingletonKey()+newTask.GetUniqueKey() != ""
+	hasKey := newTask.GetSingletonKey() != "" || newTask.GetUniqueKey() != ""
 	if l.retry && !l.holdsKeys && hasKey {
-		l.refusal += holdsNothing
+		l.refusal += noWaitSuffix
 	}
 }
 

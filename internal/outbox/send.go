@@ -12,7 +12,7 @@ import (
 func (o *Relay) send(ctx context.Context, chains []*chain, claimed map[string]*outboxRow) error {
 	var failed atomic.Bool
 	var group errgroup.Group
-	group.SetLimit(outboxCalls)
+	group.SetLimit(maxConcurrentRequests)
 	for _, c := range chains {
 		group.Go(func() error { return o.sendChain(ctx, c, claimed, &failed) })
 	}

@@ -44,11 +44,11 @@ func (o *sqlite) claim(ctx context.Context, ids []string) (map[string]*outboxRow
 	o.claimedAt = time.Now().Unix()
 	rows, err := o.queryWith(ctx, ids, fmt.Sprintf("UPDATE %s SET sent_at = coalesce(sent_at, %d), claims = claims + 1 "+
 		"WHERE id IN (SELECT value FROM json_each(?)) AND %s RETURNING id, task, sent_at, claims, sent_at < %d",
-		o.Table.Quoted(), o.claimedAt, sendable(fmt.Sprint("retry_at <= ", o.now().Unix()), o.probing), o.claimedAt-seconds(outboxResendWindow)))
+		o.Table.Quoted(), o.claimedAt, sendableCondition(fmt.Sprint("retry_at <= ", o.now().Unix()), o.probing), o.claimedAt-seconds(resendWindow)))
 	claimed := map[string]*outboxRow{}
 	for _, row := range rows {
 		l := claimedRow(row[0], row[1], row[2], row[3] == "1" && row[2] == strconv.FormatInt(o.claimedAt, 10), row[4] == "1")
-		l.claim, claimed[l.id] = row[3], l
+		l.claimCount, claimed[l.id] = row[3], l
 	}
 	return claimed, err
 }
@@ -75,8 +75,8 @@ func (o *sqlite) finish(ctx context.Context, enqueued []string, updates []update
 		sent_at = CASE WHEN %[2]s THEN NULL WHEN r.value ->> 'renew' THEN max(t.sent_at, %[7]d) ELSE t.sent_at END,
 		claims = CASE WHEN %[2]s THEN 0 ELSE t.claims END
 		FROM json_each(?) AS r WHERE t.id = r.value ->> 'id'`, o.Table.Quoted(), cleared,
-		time.Now().Unix(), seconds(outboxFirstRetry), seconds(outboxLastRetry), seconds(outboxLastResend), o.claimedAt,
-		seconds(outboxProbe)+1)) // the current time is rounded down
+		time.Now().Unix(), seconds(firstRetryDelay), seconds(maxRetryDelay), seconds(maxResendDelay), o.claimedAt,
+		seconds(probeInterval)+1)) // the current time is rounded down
 	return err
 }
 

@@ -44,7 +44,7 @@ func (x *index) sweepIfDue(ctx context.Context) error {
 
 func (x *index) sweepRejected(ctx context.Context, n int) error {
 	for n > 0 && x.rejected.len > 0 {
-		entries := x.rejected.page(x.sweep.rejected, min(n, outboxBatch))
+		entries := x.rejected.page(x.sweep.rejected, min(n, maxBatchRows))
 		if len(entries) == 0 {
 			x.sweep.rejected = math.MinInt64
 			continue
@@ -60,16 +60,16 @@ func (x *index) sweepRejected(ctx context.Context, n int) error {
 }
 
 func (x *index) sweepAll(ctx context.Context, n int) error {
-	for ; n > 0 && x.rows.len > 0; n -= outboxBatch {
+	for ; n > 0 && x.rows.len > 0; n -= maxBatchRows {
 		if x.rows.after(x.sweep.all) == nil {
 			x.sweep.all = math.MinInt64
 		}
-		page, err := x.readPage(ctx, x.sweep.all+1, min(n, outboxBatch), false)
+		page, err := x.readPage(ctx, x.sweep.all+1, min(n, maxBatchRows), false)
 		if err != nil {
 			return err
 		}
 		end := int64(math.MaxInt64)
-		if len(page) == min(n, outboxBatch) {
+		if len(page) == min(n, maxBatchRows) {
 			end = page[len(page)-1].position
 		}
 		for _, r := range page {
@@ -81,7 +81,7 @@ func (x *index) sweepAll(ctx context.Context, n int) error {
 		for e := x.rows.after(x.sweep.all); e != nil && e.position <= end; e = x.rows.after(e.position) {
 			entries = append(entries, e)
 		}
-		cleared, err := x.compare(ctx, entries, page)
+		cleared, err := x.reloadChanged(ctx, entries, page)
 		x.sweep.cleared = x.sweep.cleared || cleared
 		if err != nil {
 			return err
