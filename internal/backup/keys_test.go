@@ -45,7 +45,7 @@ func TestScheduleAfterChangeOfKeys(t *testing.T) {
 			enqueue(t, n, "mail", 1)
 			m = newMember(t, n, b, c)
 			m.Archive, m.Keys, m.Policy = o, keys, Policy{Last: 1}
-			m.step(t.Context())
+			m.poll(t.Context())
 			if f := m.Status().Failure; f.Step != "" {
 				t.Errorf("%s: %s", name, f)
 			}

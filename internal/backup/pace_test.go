@@ -67,7 +67,7 @@ func checkVerificationPaced(t *testing.T, to []age.Recipient) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		m.step(ctx)
+		m.poll(ctx)
 	}()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -87,14 +87,14 @@ func checkVerificationPaced(t *testing.T, to []age.Recipient) {
 
 func TestScheduledReplayIsPaced(t *testing.T) {
 	m, n, s, c := archiving(t)
-	m.step(t.Context())
+	m.poll(t.Context())
 	enqueue(t, n, "mail", 1)
 	s.archive(n, s.line().Fulls[0].Index)
 	used := false
 	m.Pace = disk.NewPacer(1<<40, func(time.Time) time.Duration { used = true; return 0 })
 	c.advance(logPause)
-	m.step(t.Context())
-	if !used || m.logDue {
-		t.Errorf("the replay used the pacer: %v; it is still due: %v", used, m.logDue)
+	m.poll(t.Context())
+	if !used || m.logCheckDue {
+		t.Errorf("the replay used the pacer: %v; it is still due: %v", used, m.logCheckDue)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// The leader goes through one cycle in each interval (Schedule.due):
+// The leader goes through one cycle in each interval (Schedule.runCycle):
 //
 //  1. It saves a full backup.
 //  2. It verifies the backup by restoring it as a test.
@@ -106,29 +106,30 @@ type Schedule struct {
 	// backup after the listing, so the destination is listed again when the log has started.
 	awaitsLog bool
 
-	// last is when the newest good backup was taken. The zero time makes a backup due at once: there
-	// is no good backup, or the newest failed verification or was written with other keys.
-	last time.Time
-	// failed is when the last attempt failed. It is zero if that attempt succeeded.
-	failed time.Time
+	// lastBackupAt is when the newest good backup was taken. The zero time makes a backup due at
+	// once: there is no good backup, or the newest failed verification or was written with other
+	// keys.
+	lastBackupAt time.Time
+	// failedAt is when the last attempt failed. It is zero if that attempt succeeded.
+	failedAt time.Time
 
 	// The remaining work of the current cycle.
-	unverified *Entry           // the newest good backup, if it still needs verification
-	saved      archive.Manifest // the manifest of the last backup that this member verified
-	logDue     bool             // the log up to that backup still needs verification
-	logNext    time.Time        // the earliest time of the next attempt to verify the log
-	pruneDue   bool             // old backups must be pruned once verification is complete
+	unverified       *Entry           // the newest good backup, if it still needs verification
+	verifiedManifest archive.Manifest // the manifest of the last backup that this member verified
+	logCheckDue      bool             // the log up to that backup still needs verification
+	logCheckAt       time.Time        // the earliest time of the next attempt to verify the log
+	pruneDue         bool             // old backups must be pruned once verification is complete
 }
 
 // Register registers the metrics. Call it once, before Run.
 func (s *Schedule) Register(registerer prometheus.Registerer) error {
-	if s.storedOnly() {
+	if s.cannotDecrypt() {
 		s.Logger.Warn("scheduled backups are encrypted, so only their upload is verified: " +
 			"set --backup-identity, or run 'rowlock backup verify' on a host that has the key")
 	}
 	s.metrics = newMetrics()
 	s.metrics.archivesLog = s.Log
-	s.metrics.restores = !s.storedOnly()
+	s.metrics.restores = !s.cannotDecrypt()
 	return registerer.Register(s.metrics)
 }
 
@@ -141,13 +142,13 @@ func (s *Schedule) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			s.step(ctx)
+			s.poll(ctx)
 		}
 	}
 }
 
-// step performs any work that is due, if this member is the leader.
-func (s *Schedule) step(ctx context.Context) {
+// poll performs any work that is due, if this member is the leader.
+func (s *Schedule) poll(ctx context.Context) {
 	if !s.Leads() {
 		s.forgetLeadership()
 		return
@@ -161,7 +162,7 @@ func (s *Schedule) step(ctx context.Context) {
 	}
 
 	now := s.Now()
-	if s.backingOff(now) {
+	if s.isBackingOff(now) {
 		return
 	}
 
@@ -180,7 +181,7 @@ func (s *Schedule) step(ctx context.Context) {
 	starting := s.LogStarting != nil && s.LogStarting()
 	if s.needsRefresh(now, starting) {
 		if err := s.refresh(ctx); err != nil {
-			s.fail(ctx, stepLook, err)
+			s.reportFailure(ctx, stepLook, err)
 			return
 		}
 	}
@@ -189,12 +190,12 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 
-	step, err := s.due(ctx, now)
+	step, err := s.runCycle(ctx, now)
 	if err != nil {
-		s.fail(ctx, step, err)
+		s.reportFailure(ctx, step, err)
 		return
 	}
-	s.failed = time.Time{}
+	s.failedAt = time.Time{}
 	s.notePass(ctx)
 }
 
@@ -202,7 +203,7 @@ func (s *Schedule) step(ctx context.Context) {
 func (s *Schedule) forgetLeadership() {
 	s.listed = false
 	s.unverified = nil
-	s.logDue = false
+	s.logCheckDue = false
 	s.pruneDue = false
 	s.metrics.set(func() {
 		s.metrics.leads = false
@@ -212,12 +213,15 @@ func (s *Schedule) forgetLeadership() {
 	})
 }
 
-// backingOff reports whether it is too early to retry after a failure. If the clock has been set
+// isBackingOff reports whether it is too early to retry after a failure. If the clock has been set
 // back to before the failure, it returns false, so that the wait does not grow by the difference.
-func (s *Schedule) backingOff(now time.Time) bool {
-	waited := now.Sub(s.failed)
-	return !s.failed.IsZero() && waited >= 0 && waited < min(retryAfter, s.Every)
+func (s *Schedule) isBackingOff(now time.Time) bool {
+	waited := now.Sub(s.failedAt)
+	return !s.failedAt.IsZero() && waited >= 0 && waited < s.retryDelay()
 }
+
+// retryDelay returns how long the schedule waits after a failure.
+func (s *Schedule) retryDelay() time.Duration { return min(retryAfter, s.Every) }
 
 // needsRefresh reports whether the destination must be listed: this leader has not listed it yet,
 // the listing is outdated, or the log archiver has just started and may have saved a backup.
@@ -228,13 +232,13 @@ func (s *Schedule) needsRefresh(now time.Time, logStarting bool) bool {
 	return !s.listed || outdated || logStarted
 }
 
-// due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that
-// are not due. It never prunes before both verifications have finished. On failure, it returns the
-// name of the failed step.
-func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err error) {
-	age := now.Sub(s.last)
+// runCycle saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps
+// that are not due. It never prunes before both verifications have finished. On failure, it returns
+// the name of the failed step.
+func (s *Schedule) runCycle(ctx context.Context, now time.Time) (step string, err error) {
+	age := now.Sub(s.lastBackupAt)
 	clockError := age < -s.Every // the last backup is dated far in the future
-	if s.last.IsZero() || clockError || age >= s.Every {
+	if s.lastBackupAt.IsZero() || clockError || age >= s.Every {
 		if err := s.checkHistory(ctx); err != nil {
 			return stepLook, err
 		}
@@ -245,27 +249,28 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 
 	if entry := s.unverified; entry != nil {
 		if err := s.verifyBackup(ctx, entry.Name, entry.Manifest); err != nil {
-			// The backup may be damaged, so clear s.last to make the next attempt save a new one. That
-			// would not help if the destination denies the request or does not let the object be read,
-			// because a new backup would fail in the same way.
-			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) {
-				s.last = time.Time{}
+			// The backup may be damaged, so clear s.lastBackupAt to make the next attempt save a
+			// new one. That would not help if the destination denies the request or does not let
+			// the object be read, because a new backup would fail in the same way.
+			accessFailed := errors.Is(err, bucket.ErrUnreadable) || errors.Is(err, bucket.ErrRefused)
+			if !accessFailed {
+				s.lastBackupAt = time.Time{}
 			}
 			return stepVerify, err
 		}
 		s.unverified = nil
-		s.saved = entry.Manifest
-		s.logDue = s.Log
-		s.logNext = now
+		s.verifiedManifest = entry.Manifest
+		s.logCheckDue = s.Log
+		s.logCheckAt = now
 		s.pruneDue = !s.Policy.IsZero()
 	}
 
 	// The archiver may not have reached the new backup yet. verifyLog then reports that it is not
 	// done, and a later poll tries again.
-	if s.logDue && !now.Before(s.logNext) {
+	if s.logCheckDue && !now.Before(s.logCheckAt) {
 		done, err := s.verifyLog(ctx)
-		s.logDue = !done
-		s.logNext = s.nextLogCheck(now)
+		s.logCheckDue = !done
+		s.logCheckAt = s.nextLogCheck(now)
 		if err != nil {
 			// An error with done set is final: the log cannot be restored, so this cycle must keep the
 			// old backups. After any other error, pruning waits for the retry.
@@ -277,7 +282,7 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 		}
 	}
 
-	if s.logDue || !s.pruneDue {
+	if s.logCheckDue || !s.pruneDue {
 		return "", nil
 	}
 	if err := s.prune(ctx); err != nil {
@@ -315,19 +320,19 @@ func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 
 var errLeadershipLost = errors.New("this member is no longer the leader")
 
-// fail records and logs a failure. An error caused by shutdown or loss of leadership does not count
-// as a failure.
-func (s *Schedule) fail(ctx context.Context, step string, err error) {
-	s.failed = s.Now()
+// reportFailure records and logs a failure. An error caused by shutdown or loss of leadership does
+// not count as a failure.
+func (s *Schedule) reportFailure(ctx context.Context, step string, err error) {
+	s.failedAt = s.Now()
 	if ctx.Err() != nil {
-		s.failed = time.Time{}
+		s.failedAt = time.Time{}
 		s.Logger.Info("the scheduled backup was aborted", "step", step, "cause", context.Cause(ctx))
 		return
 	}
 
 	s.metrics.failures.WithLabelValues(step).Inc()
 	s.noteFailure(ctx, step, err)
-	attrs := []any{"step", step, "to", s.To.String(), "after", min(retryAfter, s.Every), "error", err}
+	attrs := []any{"step", step, "to", s.To.String(), "after", s.retryDelay(), "error", err}
 	if step == stepVerifyLog {
 		s.Logger.Error("cannot verify the archived log; old backups are kept", attrs...)
 		return
@@ -348,7 +353,7 @@ func (s *Schedule) checkHistory(ctx context.Context) error {
 	// The backups at the destination are not this cluster's, so forget what was learned from them.
 	if s.metrics.foreign {
 		s.listed = false
-		s.record(nil)
+		s.recordListing(nil)
 	}
 
 	if err == nil && s.Admit != nil {
@@ -368,8 +373,8 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	}
 
 	s.warnOfUnreadable(list)
-	s.record(list)
-	if err := s.recordLog(ctx, list); err != nil {
+	s.recordListing(list)
+	if err := s.recordLogVerification(ctx, list); err != nil {
 		return err
 	}
 
@@ -392,10 +397,10 @@ func (s *Schedule) warnOfUnreadable(list []Entry) {
 	}
 }
 
-// recordLog updates the metrics with the time up to which the archived log has been verified. Each
-// restore of the cluster starts a new timeline with its own log, and only the newest timeline
-// counts.
-func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
+// recordLogVerification updates the metrics with the time up to which the archived log has been
+// verified. Each restore of the cluster starts a new timeline with its own log, and only the newest
+// timeline counts.
+func (s *Schedule) recordLogVerification(ctx context.Context, list []Entry) error {
 	timeline := ""
 	for i := range list {
 		if list[i].Kind == archive.Full {
@@ -411,12 +416,12 @@ func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
 		return err
 	}
 	s.metrics.set(func() { s.metrics.lastLogVerified = verified })
-	return s.recordWindow(ctx)
+	return s.recordRecoveryWindow(ctx)
 }
 
-// recordWindow updates the metrics with the start of the recovery window, which is the period in
-// which the backups and the archived log can restore the cluster to any point in time.
-func (s *Schedule) recordWindow(ctx context.Context) error {
+// recordRecoveryWindow updates the metrics with the start of the recovery window, which is the
+// period in which the backups and the archived log can restore the cluster to any point in time.
+func (s *Schedule) recordRecoveryWindow(ctx context.Context) error {
 	if !s.Log {
 		return nil
 	}
@@ -432,10 +437,10 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 	return err
 }
 
-// record updates the schedule's state and metrics from the newest good backup and the newest
+// recordListing updates the schedule's state and metrics from the newest good backup and the newest
 // verified backup in list. If the newest good backup was encrypted or signed with keys other than
 // those in s.Archive, it does not count as the last backup, so a new one is due at once.
-func (s *Schedule) record(list []Entry) {
+func (s *Schedule) recordListing(list []Entry) {
 	var good, verified *Entry
 	unverifiable := 0
 	for i := range list { // oldest first
@@ -452,11 +457,11 @@ func (s *Schedule) record(list []Entry) {
 		}
 	}
 
-	s.last = time.Time{}
+	s.lastBackupAt = time.Time{}
 	s.unverified = nil
 	if good != nil && good.writtenWith(s.Archive) {
-		s.last = good.At()
-		if good.Verified.IsZero() && !s.storedOnly() {
+		s.lastBackupAt = good.At()
+		if good.Verified.IsZero() && !s.cannotDecrypt() {
 			s.unverified = good
 		}
 	}
@@ -488,13 +493,14 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	// The backup was stored, but it is not good: the members did not confirm that they agree on its
 	// state.
 	if saved.Reason != "" {
-		return fmt.Errorf("%w: %s; %s is marked accordingly", ErrNotAgreed, saved.Reason, saved.Name)
+		return fmt.Errorf("%w: %s; %s is marked accordingly",
+			ErrNotAgreed, saved.Reason, saved.Name)
 	}
 
 	took := time.Since(start)
-	s.last = saved.Manifest.Created
+	s.lastBackupAt = saved.Manifest.Created
 	s.metrics.set(func() {
-		s.metrics.last = s.last
+		s.metrics.last = s.lastBackupAt
 		s.metrics.bytes = saved.Size
 		s.metrics.took = took
 	})
@@ -509,16 +515,16 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	return nil
 }
 
-// storedOnly reports whether backups are encrypted and this member cannot decrypt them. It can then
-// verify only that they were stored intact.
-func (s *Schedule) storedOnly() bool {
+// cannotDecrypt reports whether backups are encrypted and this member cannot decrypt them. It can
+// then verify only that they were stored intact.
+func (s *Schedule) cannotDecrypt() bool {
 	return len(s.Archive.Recipients) > 0 && len(s.Keys.Identities) == 0
 }
 
 // verifyBackup test-restores a saved backup and marks it as verified. Without a decryption key, it
 // checks only the stored bytes.
 func (s *Schedule) verifyBackup(ctx context.Context, name string, manifest archive.Manifest) error {
-	if s.storedOnly() {
+	if s.cannotDecrypt() {
 		return VerifyStored(ctx, s.To, name, manifest, s.Pace)
 	}
 
@@ -556,5 +562,5 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if removed > 0 {
 		s.Logger.Info("removed old backups and logs", "at", s.To.String(), "archives", removed)
 	}
-	return errors.Join(err, s.recordWindow(ctx))
+	return errors.Join(err, s.recordRecoveryWindow(ctx))
 }

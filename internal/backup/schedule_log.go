@@ -19,7 +19,7 @@ import (
 const firstLogPause, logPause = 5 * time.Second, 30 * time.Second
 
 func (s *Schedule) nextLogCheck(now time.Time) time.Time {
-	return now.Add(min(max(now.Sub(s.saved.Created), firstLogPause), logPause))
+	return now.Add(min(max(now.Sub(s.verifiedManifest.Created), firstLogPause), logPause))
 }
 
 // verifyLog replays the archived log from the previous full backup through the newest one. If done is true, the result is final, and an
@@ -27,15 +27,15 @@ func (s *Schedule) nextLogCheck(now time.Time) time.Time {
 //
 // The log after the newest full backup is verified together with the next backup.
 func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
-	if s.storedOnly() || len(s.Keys.Identities) == 0 && s.LogEncrypted {
+	if s.cannotDecrypt() || len(s.Keys.Identities) == 0 && s.LogEncrypted {
 		return true, nil // the metric shows that the log is unverified
 	}
-	lines, err := logarchive.Request{ClusterID: s.ClusterID(), Timeline: s.saved.Timeline}.Lines(ctx, s.To)
+	lines, err := logarchive.Request{ClusterID: s.ClusterID(), Timeline: s.verifiedManifest.Timeline}.Lines(ctx, s.To)
 	if err != nil {
 		return false, err
 	}
 	line := &lines[len(lines)-1]
-	if !slices.ContainsFunc(line.Segments, func(g logarchive.Segment) bool { return g.Last >= s.saved.Index }) { // not archived yet
+	if !slices.ContainsFunc(line.Segments, func(g logarchive.Segment) bool { return g.Last >= s.verifiedManifest.Index }) { // not archived yet
 		return false, nil
 	}
 	from := s.previousBackup(ctx, line)
@@ -61,7 +61,7 @@ func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 // the saved one.
 func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) string {
 	for _, f := range slices.Backward(line.Fulls) {
-		if f.Index >= s.saved.Index {
+		if f.Index >= s.verifiedManifest.Index {
 			continue
 		}
 		e := Entry{Name: f.Name}
@@ -71,7 +71,7 @@ func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) st
 			return f.Name
 		}
 	}
-	return s.saved.Name().String()
+	return s.verifiedManifest.Name().String()
 }
 
 // logMark records a successful test replay. Each timeline has one, stored as a separate object.

@@ -32,7 +32,7 @@ func TestFailureOutlivesLeader(t *testing.T) {
 	one, two := newMember(t, n, b, c), newMember(t, n, b, c)
 	one.Failures, two.Failures = shared, shared
 	enqueue(t, n, "mail", 1)
-	one.step(t.Context())
+	one.poll(t.Context())
 	good := one.Status()
 	if !good.Checked || good.Last.IsZero() || good.Failure.String() != "" || shared.writes != 0 {
 		t.Fatalf("after a backup: got %+v and %d writes, want a backup and no writes", good, shared.writes)
@@ -43,21 +43,21 @@ func TestFailureOutlivesLeader(t *testing.T) {
 	must(t, os.WriteFile(dir, nil, 0o600))
 	c.advance(25 * time.Hour)
 	since := c.now()
-	one.step(t.Context())
+	one.poll(t.Context())
 	for _, when := range []string{"before", "after"} {
 		st := two.Status()
 		if !strings.Contains(st.Failure.String(), "not a directory") || !st.Failure.Since.Equal(since) || !st.Last.Equal(good.Last) {
 			t.Errorf("%s the next leader's attempt: got %+v, want a failure since %v and the backup of %v", when, st, since, good.Last)
 		}
 		c.advance(time.Hour)
-		two.step(t.Context())
+		two.poll(t.Context())
 	}
 	const metric = "rowlock_backup_last_success_timestamp_seconds"
 	if got, _ := two.value(t, metric); got != unix(good.Last) {
 		t.Errorf("the next leader's %s is %v, want %v", metric, got, unix(good.Last))
 	}
 	two.leads.Store(false)
-	two.step(t.Context())
+	two.poll(t.Context())
 	if got, ok := two.value(t, metric); ok {
 		t.Errorf("a follower's %s is %v, want none", metric, got)
 	}
@@ -67,7 +67,7 @@ func TestFailureOutlivesLeader(t *testing.T) {
 	must(t, os.Rename(away, dir))
 	c.advance(time.Hour)
 	enqueue(t, n, "mail", 1)
-	two.step(t.Context())
+	two.poll(t.Context())
 	if st := two.Status(); st.Failure.String() != "" || shared.Step != "" || !st.Last.After(good.Last) {
 		t.Errorf("after the repair: got %+v and the stored failure %q, want a new backup and no failure", st, shared.Failure)
 	}

@@ -72,7 +72,7 @@ func TestScheduleWaitsForTheLogToStart(t *testing.T) {
 	c.at.Store(time.Now().Unix())
 	m, starting := newMember(t, n, b, c), true
 	m.LogStarting = func() bool { return starting }
-	m.step(t.Context())
+	m.poll(t.Context())
 	if list := saves(t, b); len(list) > 0 || m.Status().Checked {
 		t.Fatalf("got %d backups and %+v before the log has started", len(list), m.Status())
 	}
@@ -80,7 +80,7 @@ func TestScheduleWaitsForTheLogToStart(t *testing.T) {
 	must(t, err)
 	enqueue(t, n, "mail", 1)
 	starting = false
-	m.step(t.Context())
+	m.poll(t.Context())
 	if list := saves(t, b); len(list) != 1 || list[0].Name != first.Name || list[0].Verified.IsZero() {
 		t.Errorf("got %+v, want only %s, verified", list, first.Name)
 	}
@@ -97,8 +97,8 @@ func TestScheduleBacksUpDailyAcrossLeaders(t *testing.T) {
 	step := func() {
 		t.Helper()
 		enqueue(t, n, "mail", 1)
-		one.step(t.Context())
-		two.step(t.Context())
+		one.poll(t.Context())
+		two.poll(t.Context())
 	}
 	step()
 	step() // no backup is due
@@ -155,7 +155,7 @@ func TestScheduleLeavesOtherHistoryAlone(t *testing.T) {
 	m := newMember(t, n, b, c)
 	var refusal error
 	m.SameHistory = func(context.Context, bucket.Bucket, archive.Keys) error { return refusal }
-	m.step(t.Context())
+	m.poll(t.Context())
 	before := saves(t, b)
 	refusal = raftfsm.ErrOtherHistory // changes after the destination was listed
 	enqueue(t, n, "mail", 1)
@@ -163,7 +163,7 @@ func TestScheduleLeavesOtherHistoryAlone(t *testing.T) {
 	m.pruneDue = true
 	for range 3 {
 		c.advance(25 * time.Hour)
-		m.step(t.Context())
+		m.poll(t.Context())
 	}
 	if err := m.prune(t.Context()); !errors.Is(err, raftfsm.ErrOtherHistory) {
 		t.Errorf("prune: %v", err)
@@ -176,7 +176,7 @@ func TestScheduleLeavesOtherHistoryAlone(t *testing.T) {
 	}
 	refusal = nil
 	c.advance(25 * time.Hour)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_other_history"); v != 0 || len(saves(t, b)) != 1 || saves(t, b)[0].Name == before[0].Name {
 		t.Errorf("got %d backups after the conflict ended, want 1 new backup and no conflict metric", len(saves(t, b)))
 	}
@@ -189,14 +189,14 @@ func TestScheduleRetriesAfterFailure(t *testing.T) {
 	c.at.Store(time.Now().Unix())
 	g := &gone{Bucket: directory(t), err: errors.New("gone")}
 	m := newMember(t, n, g, c)
-	m.step(t.Context())
-	m.step(t.Context())
+	m.poll(t.Context())
+	m.poll(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); v != 1 {
 		t.Errorf("%v failures", v)
 	}
 	g.err = nil
 	c.advance(retryAfter + time.Second)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if list := saves(t, g); len(list) != 1 {
 		t.Errorf("%d backups", len(list))
 	}
@@ -210,7 +210,7 @@ func TestScheduleRetriesAfterFailure(t *testing.T) {
 	}
 	enqueue(t, n, "mail", 1)
 	c.advance(25 * time.Hour)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); v != 2 {
 		t.Errorf("%v failures", v)
 	}
@@ -228,7 +228,7 @@ func TestScheduleAbortsOnLeadershipLoss(t *testing.T) {
 		<-ctx.Done() // simulates a large state
 		return nil, ctx.Err()
 	}
-	m.step(t.Context())
+	m.poll(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); v != 0 {
 		t.Errorf("%v failures", v)
 	}
@@ -276,20 +276,20 @@ func TestScheduleVerifiesLogBeforePruning(t *testing.T) {
 		v, _ := m.value(t, "rowlock_backup_log_verified_timestamp_seconds")
 		return v
 	}
-	m.step(t.Context())
-	if v := proved(); v != 0 || !m.logDue {
+	m.poll(t.Context())
+	if v := proved(); v != 0 || !m.logCheckDue {
 		t.Fatalf("the log is verified up to %v before it is archived, want 0", v)
 	}
 	enqueue(t, n, "mail", 1)
 	end := s.archive(n, s.line().Fulls[0].Index)
-	m.step(t.Context()) // the next check of the log is not due yet
+	m.poll(t.Context()) // the next check of the log is not due yet
 	if proved() != 0 {
 		t.Error("the log was verified before the next check was due")
 	}
 	c.advance(logPause)
-	m.step(t.Context())
+	m.poll(t.Context())
 	first := proved()
-	if first == 0 || m.logDue {
+	if first == 0 || m.logCheckDue {
 		t.Fatalf("the log is verified up to %v", first)
 	}
 	other := newMember(t, n, s, c)
@@ -301,13 +301,13 @@ func TestScheduleVerifiesLogBeforePruning(t *testing.T) {
 	enqueue(t, n, "mail", 5)
 	m.Policy = Policy{Last: 1}
 	c.advance(25 * time.Hour)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if n := len(s.line().Fulls); n != 2 {
 		t.Fatalf("got %d full backups before the log is verified, want 2", n)
 	}
 	s.archive(n, end)
 	c.advance(firstLogPause)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); proved() <= first || v != 0 || len(s.line().Fulls) != 1 {
 		t.Errorf("verified up to %v (previously %v) with %v failures and %d full backups, want progress, 0 and 1",
 			proved(), first, v, len(s.line().Fulls))
@@ -317,18 +317,18 @@ func TestScheduleVerifiesLogBeforePruning(t *testing.T) {
 // TestScheduleReportsLogGap checks that missing entries between two backups count as one failure and prevent pruning.
 func TestScheduleReportsLogGap(t *testing.T) {
 	m, n, s, c := archiving(t)
-	m.step(t.Context())
+	m.poll(t.Context())
 	enqueue(t, n, "mail", 1)
 	end := s.archive(n, s.line().Fulls[0].Index)
 	enqueue(t, n, "mail", 1)
 	enqueue(t, n, "mail", 1)
 	m.Policy = Policy{Last: 1}
 	c.advance(25 * time.Hour)
-	m.step(t.Context())
+	m.poll(t.Context())
 	s.archive(n, end+1)
 	for range 3 {
 		c.advance(retryAfter + time.Second)
-		m.step(t.Context())
+		m.poll(t.Context())
 	}
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); v != 1 {
 		t.Errorf("%v failures", v)
@@ -350,7 +350,7 @@ func TestScheduleVerifiesExistingBackup(t *testing.T) {
 	_, err := Save(t.Context(), source(n), b, SaveOptions{Now: c.now})
 	must(t, err)
 	m := newMember(t, n, b, c)
-	m.step(t.Context())
+	m.poll(t.Context())
 	if list := saves(t, b); len(list) != 1 || list[0].Verified.IsZero() {
 		t.Errorf("%+v", list)
 	}
@@ -375,7 +375,7 @@ func TestUndecryptableBackupIsNotReportedVerified(t *testing.T) {
 		}
 		m.registry = prometheus.NewRegistry()
 		must(t, m.Register(m.registry))
-		m.step(t.Context())
+		m.poll(t.Context())
 		if v, _ := m.value(t, "rowlock_backup_last_success_timestamp_seconds"); v == 0 {
 			t.Error("there is no backup")
 		}
@@ -391,7 +391,7 @@ func TestUndecryptableBackupIsNotReportedVerified(t *testing.T) {
 		e := saves(t, m.To)[0]
 		must(t, Mark(t.Context(), m.To, e.Name, e.Manifest, c.now())) // as a host that has the key would
 		c.advance(refreshInterval)
-		m.step(t.Context())
+		m.poll(t.Context())
 		if v, _ := m.value(t, "rowlock_backup_last_verified_timestamp_seconds"); v == 0 {
 			t.Error("a verification by another process is not reported after a refresh")
 		}

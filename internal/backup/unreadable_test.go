@@ -30,7 +30,7 @@ func TestScheduleSkipsUnreadableBackup(t *testing.T) {
 	m := newMember(t, n, b, c)
 	for day := range 4 {
 		enqueue(t, n, "mail", 1)
-		m.step(t.Context())
+		m.poll(t.Context())
 		if day == 0 {
 			hide(t, b, saves(t, b)[0].Name)
 		}
