@@ -89,7 +89,7 @@ func members(object []byte, fn func(name string, value []byte) error) error {
 	for rest[0] != '}' {
 		var quoted, v []byte
 		quoted, rest = value(rest)
-		if len(quoted) > maxWord {
+		if len(quoted) > maxWordBytes {
 			return valueError(quoted, "the name is "+errLongWord.Error())
 		}
 		name, err := unquote(quoted)

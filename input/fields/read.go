@@ -30,7 +30,10 @@ import (
 // copied verbatim into the bytes field.
 //
 // An error is created at the invalid value. Each enclosing level adds its part of the path with
-// prefixField, so no path is built for valid input.
+// prefixField, so no path is built for valid input. For example:
+//
+//	text    {"tasks": [{"priority": "high"}]}
+//	path    priority, then [0].priority, then tasks[0].priority
 
 // Error describes an invalid field.
 type Error struct {
@@ -106,8 +109,8 @@ func nestedExample(descriptors protoreflect.FieldDescriptors, name string) strin
 	return ""
 }
 
-// unknown returns the error for a name that is not among the fields of a message.
-func (r Reader) unknown(descriptors protoreflect.FieldDescriptors, name string) error {
+// unknownFieldError returns the error for a name that is not among the fields of a message.
+func (r Reader) unknownFieldError(descriptors protoreflect.FieldDescriptors, name string) error {
 	var known []string
 	for i := range descriptors.Len() {
 		known = append(known, string(descriptors.Get(i).Name()))
@@ -182,26 +185,26 @@ func (r Reader) ReadLimited(text []byte, m proto.Message, limit Limit) error {
 	return r.Read(text, m)
 }
 
-// allow applies the Limit, if there is one, to a field that is a list, a map or a message.
-func (r Reader) allow(field protoreflect.FieldDescriptor, length int) error {
+// checkLimit applies the Limit, if there is one, to a field that is a list, a map or a message.
+func (r Reader) checkLimit(field protoreflect.FieldDescriptor, length int) error {
 	if r.limit == nil || (!field.IsList() && field.Message() == nil) {
 		return nil
 	}
 	return r.limit(field, length)
 }
 
-// maxWord is the maximum length in bytes of a name, a number or a time. Parsers and error messages
-// copy such values many times, so a huge one would waste memory.
-const maxWord = 4 << 10
+// maxWordBytes is the maximum length in bytes of a name, a number or a time. Parsers and error
+// messages copy such values many times, so a huge one would waste memory.
+const maxWordBytes = 4 << 10
 
-var errLongWord = fmt.Errorf("longer than %d bytes", maxWord)
+var errLongWord = fmt.Errorf("longer than %d bytes", maxWordBytes)
 
 // Read decodes a UTF-8 JSON object into an empty message.
 func (r Reader) Read(text []byte, m proto.Message) error {
 	if err := input.CheckJSON(text); err != nil {
 		return err
 	}
-	return r.object(trimSpace(text), m.ProtoReflect())
+	return r.readObject(trimSpace(text), m.ProtoReflect())
 }
 
 // ReadOver decodes a JSON object into a message that contains defaults. The object's non-null
@@ -217,7 +220,7 @@ func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 	// text replaces are cleared first.
 	object, _ := value(text)
 	err := members(object, func(name string, raw []byte) error {
-		field := r.find(message.Descriptor().Fields(), name)
+		field := r.findField(message.Descriptor().Fields(), name)
 		if !isNull(raw) && !field.IsMap() {
 			message.Clear(field)
 		}
@@ -227,11 +230,12 @@ func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 	return err
 }
 
-// find returns the field with the given name in this format, or nil if there is none.
-func (r Reader) find(
+// findField returns the field with the given name in this format, or nil if there is none.
+func (r Reader) findField(
 	descriptors protoreflect.FieldDescriptors, name string,
 ) protoreflect.FieldDescriptor {
-	if apiName := protoreflect.Name(r.Names[name]); apiName != "" && descriptors.ByName(apiName) != nil {
+	apiName := protoreflect.Name(r.Names[name])
+	if apiName != "" && descriptors.ByName(apiName) != nil {
 		return descriptors.ByName(apiName)
 	}
 	if field := descriptors.ByName(protoreflect.Name(name)); field != nil {
@@ -286,6 +290,9 @@ func Text(raw []byte) (string, error) {
 // isNull reports whether a valid JSON value is null.
 func isNull(raw []byte) bool { return raw[0] == 'n' }
 
+// isString reports whether a valid JSON value is a string.
+func isString(raw []byte) bool { return raw[0] == '"' }
+
 func duplicateError(name string) error { return fmt.Errorf("%s is given twice", name) }
 
 // prefixField prepends a field name to the path in an error.
@@ -310,8 +317,8 @@ func prefixField(field string, err error) error {
 	}
 }
 
-// object decodes a JSON object into a message.
-func (r Reader) object(object []byte, message protoreflect.Message) error {
+// readObject decodes a JSON object into a message.
+func (r Reader) readObject(object []byte, message protoreflect.Message) error {
 	if r.isEmptyList(object) {
 		return nil
 	}
@@ -320,19 +327,19 @@ func (r Reader) object(object []byte, message protoreflect.Message) error {
 	}
 
 	descriptors := message.Descriptor().Fields()
-	seen := make([]protoreflect.FieldNumber, 0, 16)       // the constant capacity keeps it on the stack
+	seen := make([]protoreflect.FieldNumber, 0, 16)       // a constant capacity avoids the heap
 	verbatim := map[protoreflect.FieldDescriptor][]byte{} // JSON text by destination field
 	ignore := r.Ignore
 	r.Ignore = nil // r is a copy, so this affects only the nested objects
 
 	err := members(object, func(name string, raw []byte) error {
-		field := r.find(descriptors, name)
+		field := r.findField(descriptors, name)
 		if field == nil {
 			mayIgnore := !r.IgnoreOnlyEmpty || isNull(raw) || string(raw) == `""`
 			if ignore != nil && mayIgnore && ignore(name) {
 				return nil
 			}
-			return r.unknown(descriptors, name)
+			return r.unknownFieldError(descriptors, name)
 		}
 
 		if slices.Contains(seen, field.Number()) {
@@ -344,7 +351,7 @@ func (r Reader) object(object []byte, message protoreflect.Message) error {
 			verbatim[bytesField] = raw
 			return nil
 		}
-		return r.member(message, field, name, raw)
+		return r.readMember(message, field, name, raw)
 	})
 	if err != nil {
 		return err
@@ -360,8 +367,8 @@ func (r Reader) object(object []byte, message protoreflect.Message) error {
 	return nil
 }
 
-// member decodes one member of an object into its field. name is the field's name as written.
-func (r Reader) member(
+// readMember decodes one member of an object into its field. name is the field's name as written.
+func (r Reader) readMember(
 	message protoreflect.Message, field protoreflect.FieldDescriptor, name string, raw []byte,
 ) error {
 	if isNull(raw) {
@@ -375,7 +382,7 @@ func (r Reader) member(
 		}
 	}
 
-	if err := r.field(message, field, raw); err != nil {
+	if err := r.readField(message, field, raw); err != nil {
 		return prefixField(name, err)
 	}
 	if r.OnZero != nil && !message.Has(field) {
@@ -409,7 +416,8 @@ func (r Reader) setVerbatim(
 	case alreadySet == field:
 		return r.conflictError(string(field.Name()))
 	default:
-		return fmt.Errorf("%s and %s are mutually exclusive", alreadySet.Name(), field.Name()+jsonSuffix)
+		return fmt.Errorf("%s and %s are mutually exclusive",
+			alreadySet.Name(), field.Name()+jsonSuffix)
 	}
 	return nil
 }
@@ -427,7 +435,7 @@ const jsonSuffix = "_json"
 // any other field.
 func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 	name, hasSuffix := strings.CutSuffix(string(field.Name()), jsonSuffix)
-	if !hasSuffix || !isValue(field) {
+	if !hasSuffix || !holdsAnyJSON(field) {
 		return nil
 	}
 	return field.ContainingMessage().Fields().ByName(protoreflect.Name(name))
@@ -446,27 +454,27 @@ func (r Reader) conflictError(field string) error {
 	return fmt.Errorf("%s and %s are mutually exclusive", names[0], names[1])
 }
 
-// isValue reports whether a field holds arbitrary JSON.
-func isValue(field protoreflect.FieldDescriptor) bool {
+// holdsAnyJSON reports whether a field holds arbitrary JSON.
+func holdsAnyJSON(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Value"
 }
 
-// field decodes a JSON value that is not null into a field of a message.
-func (r Reader) field(
+// readField decodes a JSON value that is not null into a field of a message.
+func (r Reader) readField(
 	message protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte,
 ) error {
 	switch {
 	case field.IsMap():
-		return r.pairs(message.Mutable(field).Map(), field, raw)
+		return r.readMap(message.Mutable(field).Map(), field, raw)
 	case field.IsList():
-		return r.list(message.Mutable(field).List(), field, raw)
+		return r.readList(message.Mutable(field).List(), field, raw)
 	}
 
-	if err := r.allow(field, 1); err != nil {
+	if err := r.checkLimit(field, 1); err != nil {
 		return err
 	}
-	fresh := func() protoreflect.Value { return message.NewField(field) }
-	decoded, err := r.singleValue(fresh, field, raw)
+	newMessage := func() protoreflect.Value { return message.NewField(field) }
+	decoded, err := r.readSingleValue(newMessage, field, raw)
 	if err != nil {
 		return err
 	}
@@ -474,13 +482,15 @@ func (r Reader) field(
 	return nil
 }
 
-// list decodes a JSON array into a list field.
-func (r Reader) list(to protoreflect.List, field protoreflect.FieldDescriptor, raw []byte) error {
+// readList decodes a JSON array into a list field.
+func (r Reader) readList(
+	to protoreflect.List, field protoreflect.FieldDescriptor, raw []byte,
+) error {
 	return Elements(raw, func(i int, element []byte) error {
-		if err := r.allow(field, i+1); err != nil {
+		if err := r.checkLimit(field, i+1); err != nil {
 			return err
 		}
-		decoded, err := r.singleValue(to.NewElement, field, element)
+		decoded, err := r.readSingleValue(to.NewElement, field, element)
 		if err != nil {
 			return prefixField(fmt.Sprintf("[%d]", i), err)
 		}
@@ -489,8 +499,8 @@ func (r Reader) list(to protoreflect.List, field protoreflect.FieldDescriptor, r
 	})
 }
 
-// pairs decodes a JSON object into a map field.
-func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, raw []byte) error {
+// readMap decodes a JSON object into a map field.
+func (r Reader) readMap(to protoreflect.Map, field protoreflect.FieldDescriptor, raw []byte) error {
 	if r.isEmptyList(raw) {
 		return nil
 	}
@@ -499,7 +509,7 @@ func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, r
 	}
 
 	return members(raw, func(name string, raw []byte) error {
-		if err := r.allow(field, to.Len()+1); err != nil {
+		if err := r.checkLimit(field, to.Len()+1); err != nil {
 			return err
 		}
 
@@ -511,7 +521,7 @@ func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, r
 			return fmt.Errorf("%q is given twice", name)
 		}
 
-		decoded, err := r.singleValue(to.NewValue, field.MapValue(), raw)
+		decoded, err := r.readSingleValue(to.NewValue, field.MapValue(), raw)
 		if err != nil {
 			return prefixField(fmt.Sprintf("[%q]", name), err)
 		}
@@ -520,19 +530,20 @@ func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, r
 	})
 }
 
-// singleValue decodes a value that is neither a list nor a map. fresh allocates an empty message.
-func (r Reader) singleValue(
-	fresh func() protoreflect.Value, field protoreflect.FieldDescriptor, raw []byte,
+// readSingleValue decodes a value that is neither a list nor a map. newMessage allocates an empty
+// message.
+func (r Reader) readSingleValue(
+	newMessage func() protoreflect.Value, field protoreflect.FieldDescriptor, raw []byte,
 ) (protoreflect.Value, error) {
 	if field.Message() == nil {
-		return scalar(field, raw)
+		return readScalar(field, raw)
 	}
 	if field.Message().FullName() == "google.protobuf.Timestamp" {
-		return timestampValue(raw)
+		return readTimestamp(raw)
 	}
 
-	decoded := fresh()
-	if short := r.Short[field.Message().Name()]; short != "" && raw[0] == '"' {
+	decoded := newMessage()
+	if short := r.Short[field.Message().Name()]; short != "" && isString(raw) {
 		text, err := unquote(raw)
 		shortField := field.Message().Fields().ByName(short)
 		decoded.Message().Set(shortField, protoreflect.ValueOfString(text))
@@ -543,16 +554,16 @@ func (r Reader) singleValue(
 	if field.Message().ParentFile().Package() == "google.protobuf" {
 		return decoded, protojson.Unmarshal(raw, decoded.Message().Interface())
 	}
-	return decoded, r.object(raw, decoded.Message())
+	return decoded, r.readObject(raw, decoded.Message())
 }
 
-// timestampValue decodes a JSON string in one of the formats of input.Time.
-func timestampValue(raw []byte) (none protoreflect.Value, err error) {
+// readTimestamp decodes a JSON string in one of the formats of input.Time.
+func readTimestamp(raw []byte) (none protoreflect.Value, err error) {
 	text, err := Text(raw)
 	if err != nil {
 		return none, errors.New(`want a time in quotes, such as "2030-01-31T08:00:00Z"`)
 	}
-	if len(text) > maxWord {
+	if len(text) > maxWordBytes {
 		return none, valueError(raw, errLongWord.Error())
 	}
 
@@ -563,15 +574,17 @@ func timestampValue(raw []byte) (none protoreflect.Value, err error) {
 	return protoreflect.ValueOfMessage(timestamppb.New(parsed).ProtoReflect()), nil
 }
 
-// scalar decodes a JSON value for a field that is not a message.
-func scalar(field protoreflect.FieldDescriptor, raw []byte) (none protoreflect.Value, err error) {
+// readScalar decodes a JSON value for a field that is not a message.
+func readScalar(
+	field protoreflect.FieldDescriptor, raw []byte,
+) (none protoreflect.Value, err error) {
 	if field.Kind() == protoreflect.BytesKind {
 		return bytesValue(field, raw)
 	}
 
 	var text string
 	switch {
-	case field.Kind() == protoreflect.StringKind || raw[0] == '"':
+	case field.Kind() == protoreflect.StringKind || isString(raw):
 		text, err = Text(raw)
 		if err != nil {
 			return none, err
@@ -599,7 +612,7 @@ func Scalar(field protoreflect.FieldDescriptor, text string) (none protoreflect.
 		return protoreflect.ValueOfBytes(decoded), err
 	}
 
-	if len(text) > maxWord {
+	if len(text) > maxWordBytes {
 		return none, errLongWord
 	}
 
@@ -610,16 +623,18 @@ func Scalar(field protoreflect.FieldDescriptor, text string) (none protoreflect.
 		}
 		return none, errors.New("want true or false")
 	case protoreflect.EnumKind:
-		return enum(field.Enum().Values(), text)
+		return parseEnum(field.Enum().Values(), text)
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
-		return double(field, text)
+		return parseFloat(field, text)
 	}
-	return whole(field, text)
+	return parseInteger(field, text)
 }
 
-// double parses a floating-point number. A field of seconds also accepts a duration, as in
+// parseFloat parses a floating-point number. A field of seconds also accepts a duration, as in
 // input.Duration.
-func double(field protoreflect.FieldDescriptor, text string) (none protoreflect.Value, err error) {
+func parseFloat(
+	field protoreflect.FieldDescriptor, text string,
+) (none protoreflect.Value, err error) {
 	number, err := strconv.ParseFloat(input.Trim(text), 64)
 	if strings.HasSuffix(string(field.Name()), "_seconds") && err != nil {
 		duration, err := input.Duration(text)
@@ -638,8 +653,10 @@ func double(field protoreflect.FieldDescriptor, text string) (none protoreflect.
 	return protoreflect.ValueOfFloat64(number), nil
 }
 
-// whole parses an integer, and checks that it fits the field's type.
-func whole(field protoreflect.FieldDescriptor, text string) (none protoreflect.Value, err error) {
+// parseInteger parses an integer, and checks that it fits the field's type.
+func parseInteger(
+	field protoreflect.FieldDescriptor, text string,
+) (none protoreflect.Value, err error) {
 	digits, err := input.Whole(text)
 	if err != nil {
 		return none, err
@@ -672,8 +689,10 @@ func rangeError(err error) error {
 	return errors.New("out of range")
 }
 
-// enum parses an enum value from its case-insensitive name or its number.
-func enum(values protoreflect.EnumValueDescriptors, text string) (none protoreflect.Value, err error) {
+// parseEnum parses an enum value from its case-insensitive name or its number.
+func parseEnum(
+	values protoreflect.EnumValueDescriptors, text string,
+) (none protoreflect.Value, err error) {
 	if exact := values.ByName(protoreflect.Name(text)); exact != nil {
 		return protoreflect.ValueOfEnum(exact.Number()), nil
 	}

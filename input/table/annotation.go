@@ -23,7 +23,7 @@ var (
 
 // isTotals reports whether a record consists of a label such as "Total", followed by numbers.
 func (r record) isTotals() bool {
-	values := slices.DeleteFunc(slices.Clone(r.cells), blank)
+	values := slices.DeleteFunc(slices.Clone(r.cells), isBlank)
 	return len(values) > 1 && totalsLabel.MatchString(input.Trim(values[0])) &&
 		!slices.ContainsFunc(values[1:], func(value string) bool { return !strings.ContainsAny(value, "0123456789") })
 }
@@ -54,7 +54,7 @@ func startsWithUnits(rows []record) bool {
 func allNumbers(rows []record, column int) bool {
 	found := false
 	for _, row := range rows {
-		if column >= len(row.cells) || blank(row.cells[column]) {
+		if column >= len(row.cells) || isBlank(row.cells[column]) {
 			continue
 		}
 		if !number.MatchString(input.Trim(row.cells[column])) {

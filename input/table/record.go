@@ -19,7 +19,14 @@ import (
 //   - A line ends with LF, CRLF or CR.
 //   - A quote opens a quoted value only at the start of a cell. Elsewhere it is text, as in 5" disk.
 //   - Spaces around a quoted value are dropped.
-//   - If scanner.padded is set, the spaces after a delimiter are dropped too.
+//   - If scanner.dropsPadding is set, the spaces after a delimiter are dropped too.
+//
+// For example, with a comma as the delimiter:
+//
+//	text              cells
+//	a, "b,c" ,d       [a] [b,c] [d]
+//	"say ""hi""",5"   [say "hi"] [5"]
+//	a, b              [a] [ b], or [a] [b] if scanner.dropsPadding is set
 
 // record is one row of the text, before its cells are matched to the header's columns. It spans
 // several lines if a quoted value contains a line end.
@@ -30,16 +37,17 @@ type record struct {
 	padded     bool // there are several cells, and a space follows each delimiter: "a, b"
 }
 
-// extent is the number of cells up to the last one that is not blank. It is 0 for an empty row.
+// extent returns the number of cells up to the last one that is not blank. It is 0 for an empty
+// row.
 func (r record) extent() int {
 	n := len(r.cells)
-	for n > 0 && blank(r.cells[n-1]) {
+	for n > 0 && isBlank(r.cells[n-1]) {
 		n--
 	}
 	return n
 }
 
-func blank(cell string) bool { return input.Trim(cell) == "" }
+func isBlank(cell string) bool { return input.Trim(cell) == "" }
 
 // checkText rejects a record that is not UTF-8.
 func (r record) checkText() error {
@@ -60,13 +68,13 @@ type scanner struct {
 	in        *bufio.Reader
 	delimiter byte
 
-	// padded drops the spaces after each delimiter. Reader sets it if the header has a space after
-	// every delimiter, as in "name, email".
-	padded bool
+	// dropsPadding drops the spaces after each delimiter. Reader sets it if the header has a space
+	// after every delimiter, as in "name, email".
+	dropsPadding bool
 
-	line int    // the line of the next byte, from 1
-	size int    // the bytes read for the current record, which MaxRowBytes limits
-	cell []byte // the value of the current cell; the buffer is reused
+	line        int    // the line of the next byte, from 1
+	recordBytes int    // the bytes read for the current record, which MaxRowBytes limits
+	cell        []byte // the value of the current cell; the buffer is reused
 }
 
 func newScanner(in *bufio.Reader, delimiter byte) *scanner {
@@ -77,8 +85,8 @@ func newScanner(in *bufio.Reader, delimiter byte) *scanner {
 // special meaning. It stops early if a read fails.
 func (s *scanner) skipTo(line int) {
 	for s.line < line {
-		s.size = 0 // MaxRowBytes does not apply to skipped text
-		if _, err := s.read(); err != nil {
+		s.recordBytes = 0 // MaxRowBytes does not apply to skipped text
+		if _, err := s.readByte(); err != nil {
 			return
 		}
 	}
@@ -108,7 +116,7 @@ func (s *scanner) readRecord() (record, error) {
 	}
 
 	row := record{line: s.line}
-	s.size = 0
+	s.recordBytes = 0
 	allPadded := true // a space has followed every delimiter so far
 	for {
 		afterDelimiter := len(row.cells) > 0
@@ -132,12 +140,12 @@ func (s *scanner) readRecord() (record, error) {
 // whether that was a delimiter, which means that the record has more cells.
 func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 	s.cell = s.cell[:0]
-	dropPadding := afterDelimiter && s.padded
+	dropPadding := afterDelimiter && s.dropsPadding
 	atStart := true     // s.cell has no unquoted text other than spaces
 	afterQuote := false // a quoted value is complete, so only spaces may follow
 
 	for {
-		c, err := s.read()
+		c, err := s.readByte()
 
 		// This loop runs for every byte, so the cheap comparison with nil guards the slower errors.Is.
 		if err != nil {
@@ -183,7 +191,7 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 func (s *scanner) readQuoted() error {
 	s.cell = s.cell[:0] // drop any spaces before the opening quote
 	for {
-		c, err := s.read()
+		c, err := s.readByte()
 		if errors.Is(err, io.EOF) {
 			return errors.New("a quote is not closed, or the file is truncated")
 		}
@@ -201,8 +209,8 @@ func (s *scanner) readQuoted() error {
 	}
 }
 
-// read returns the next byte. It counts lines, and enforces MaxRowBytes.
-func (s *scanner) read() (byte, error) {
+// readByte returns the next byte. It counts lines, and enforces MaxRowBytes.
+func (s *scanner) readByte() (byte, error) {
 	c, err := s.in.ReadByte()
 	if err != nil {
 		return 0, err
@@ -213,8 +221,8 @@ func (s *scanner) read() (byte, error) {
 		s.line++
 	}
 
-	s.size++
-	if s.size > MaxRowBytes {
+	s.recordBytes++
+	if s.recordBytes > MaxRowBytes {
 		return 0, fmt.Errorf(
 			"the row is longer than %d bytes: check for an unclosed quote",
 			MaxRowBytes)

@@ -92,7 +92,7 @@ func NewReader(r io.Reader, options Options) (*Reader, error) {
 	}
 	t.HeaderLine = t.header.line
 	t.width = t.header.extent()
-	t.records.padded = t.header.padded
+	t.records.dropsPadding = t.header.padded
 	if err := t.readNames(); err != nil {
 		return nil, &input.LineError{Line: t.HeaderLine, Err: err}
 	}
@@ -171,7 +171,7 @@ func (t *Reader) values(row record) ([]string, error) {
 		switch {
 		case i < t.width && t.header.cells[i] != "":
 			values = append(values, cell)
-		case !blank(cell):
+		case !isBlank(cell):
 			return nil, fmt.Errorf("%w: column %d has the value %.40q, but no name on line %d", ErrHeader, i+1, cell, t.HeaderLine)
 		}
 	}

@@ -30,7 +30,7 @@ func sameBatch(a, b Batch) bool {
 func TestCacheKeepsTheBatches(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var text strings.Builder
-	const total = batchTasks + 1000
+	const total = maxBatchTasks + 1000
 	for tasks := 0; tasks < total; {
 		line := randomTask(r)
 		if _, err := parse([]byte(line), "default"); err == nil {
@@ -51,7 +51,7 @@ func TestCacheKeepsTheBatches(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	caches["no directory"] = newCache(maxCacheBytes)
 	for name, c := range caches {
-		if n, err := f.check(c); n != total+2 || err != nil || c.partial != (name != "whole") {
+		if n, err := f.checkWithCache(c); n != total+2 || err != nil || c.partial != (name != "whole") {
 			t.Fatalf("%s: got %d tasks, %v, partial %t, want %d", name, n, err, c.partial, total+2)
 		}
 		if !slices.EqualFunc(batchesOf(t, f), want, sameBatch) {

@@ -22,10 +22,10 @@ import (
 const MaxPayloadBytes = 1 << 20
 
 const (
-	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks
-	// and 4 MiB.
-	batchTasks = 5_000
-	batchBytes = 3 << 20
+	// maxBatchTasks and maxBatchBytes limit a batch. They are below the API's limits of 10,000
+	// tasks and 4 MiB.
+	maxBatchTasks = 5_000
+	maxBatchBytes = 3 << 20
 
 	// maxLineBytes is enough for a base64-encoded payload and the other fields.
 	maxLineBytes = 2 * MaxPayloadBytes
@@ -40,7 +40,7 @@ type File struct {
 	temporary    bool   // path is a temporary copy, which Close removes
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // may be nil
-	checked      *cache             // the tasks that Check has parsed; nil until Check succeeds
+	cache        *cache             // the tasks that Check has parsed; nil until Check succeeds
 	summaries    []Summary          // one for each batch; set by Check
 }
 
@@ -94,7 +94,7 @@ func (f *File) spool(source io.Reader) error {
 
 // Close removes the temporary files.
 func (f *File) Close() error {
-	f.checked.close()
+	f.cache.close()
 	if f.temporary {
 		return os.Remove(f.path)
 	}
@@ -116,7 +116,7 @@ type batchSize struct{ tasks, bytes int }
 // the current batch, the count restarts for a new one.
 func (s *batchSize) add(newTask *rowlockv1.NewTask) bool {
 	size := proto.Size(newTask) + 8 // for the field's tag and length
-	if s.tasks == batchTasks || s.bytes+size > batchBytes {
+	if s.tasks == maxBatchTasks || s.bytes+size > maxBatchBytes {
 		*s = batchSize{}
 	}
 	s.tasks++
@@ -126,10 +126,10 @@ func (s *batchSize) add(newTask *rowlockv1.NewTask) bool {
 
 // Check validates the whole file. It returns the number of tasks, or the error of the first invalid
 // line. It caches the tasks, so that Batches does not parse them again.
-func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCacheBytes)) }
+func (f *File) Check() (tasks int, err error) { return f.checkWithCache(newCache(maxCacheBytes)) }
 
-// check is Check with a given cache, which it closes if the file is invalid.
-func (f *File) check(cache *cache) (tasks int, err error) {
+// checkWithCache is Check with a given cache, which it closes if the file is invalid.
+func (f *File) checkWithCache(cache *cache) (tasks int, err error) {
 	parser := newParser(f.defaults, f.defaultQueue)
 	parsed := &rowlockv1.NewTask{} // reused for every line
 	limits := message.Limits{}.WithDefaults()
@@ -156,8 +156,8 @@ func (f *File) check(cache *cache) (tasks int, err error) {
 	}
 
 	cache.flush()
-	f.checked.close()
-	f.checked = cache
+	f.cache.close()
+	f.cache = cache
 	f.summaries = batches.summaries
 	return tasks, nil
 }
@@ -166,7 +166,7 @@ func (f *File) check(cache *cache) (tasks int, err error) {
 func (f *File) Batches(fn func(Batch) error) error {
 	var batch Batch
 	var size batchSize
-	err := f.lines(func(number int, newTask *rowlockv1.NewTask) error {
+	err := f.eachTask(func(number int, newTask *rowlockv1.NewTask) error {
 		startsBatch := size.add(newTask)
 		if startsBatch && len(batch.Tasks) > 0 {
 			if err := fn(batch); err != nil {
@@ -187,12 +187,12 @@ func (f *File) Batches(fn func(Batch) error) error {
 // LineError is an error in the task that starts on a given line.
 type LineError = input.LineError
 
-// lines calls fn with each task and the line on which it starts. It takes the tasks from the cache
-// as far as that reaches, and parses the rest of the file.
-func (f *File) lines(fn func(number int, newTask *rowlockv1.NewTask) error) error {
+// eachTask calls fn with each task and the line on which it starts. It takes the tasks from the
+// cache as far as that reaches, and parses the rest of the file.
+func (f *File) eachTask(fn func(number int, newTask *rowlockv1.NewTask) error) error {
 	parser := newParser(f.defaults, f.defaultQueue)
 	skip := 0 // the tasks at the start of the file that the cache has supplied
-	if cached := f.checked; cached != nil {
+	if cached := f.cache; cached != nil {
 		if err := cached.each(fn); err != nil {
 			return err
 		}
@@ -203,8 +203,8 @@ func (f *File) lines(fn func(number int, newTask *rowlockv1.NewTask) error) erro
 	}
 
 	return f.Scan(maxLineBytes, func(number int, text []byte) error {
-		skip--
-		if skip >= 0 {
+		if skip > 0 {
+			skip--
 			return nil
 		}
 

@@ -147,13 +147,13 @@ func tasksOf(t *testing.T, text string) string {
 }
 
 func TestBatchesAreBounded(t *testing.T) {
-	many := write(t, strings.Repeat(`{"payload":1}`+"\n", 2*batchTasks+1))
+	many := write(t, strings.Repeat(`{"payload":1}`+"\n", 2*maxBatchTasks+1))
 	large := write(t, strings.Repeat(`{"payload":"`+strings.Repeat("x", MaxPayloadBytes/2)+`"}`+"\n", 50))
 	for _, c := range []struct {
 		file  *File
 		tasks int
 		most  int
-	}{{many, 2*batchTasks + 1, batchTasks}, {large, 50, 23}} {
+	}{{many, 2*maxBatchTasks + 1, maxBatchTasks}, {large, 50, 23}} {
 		total := 0
 		err := c.file.Batches(func(b Batch) error {
 			if len(b.Tasks) > c.most {
