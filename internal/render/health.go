@@ -217,7 +217,7 @@ func groupWorkers(g *client.DeadLetterGroup) string {
 	case on == nil || len(on.Workers) == 0:
 		return "-"
 	case len(on.Workers) == 1:
-		return strings.TrimSpace(on.Workers[0].WorkerID + " " + labels(on.Labels))
+		return strings.TrimSpace(on.Workers[0].WorkerID + " " + formatLabels(on.Labels))
 	}
-	return strings.TrimSpace(Count(on.Total, "worker") + " " + labels(on.Labels))
+	return strings.TrimSpace(Count(on.Total, "worker") + " " + formatLabels(on.Labels))
 }

@@ -103,7 +103,8 @@ func (r *Rate) text() string {
 //
 // A rate is a token bucket that holds burst tokens, and gains rate.Tasks tokens per period at even
 // intervals. A full bucket starts burst tasks at once. Another rate.Tasks-1 tokens arrive before
-// the period ends.
+// the period ends. For example, a rate of 10 per minute with a burst of 10 starts 10 tasks at once
+// and one every 6 seconds after that, which makes 19 in the first minute.
 func BurstNote(rate *rowlockv1.Rate, flag string) string {
 	burst := cmp.Or(rate.GetBurst(), rate.GetTasks())
 	if burst <= 1 {
@@ -142,7 +143,8 @@ func Queues(now time.Time) func(*Table, []Queue) {
 		for _, queue := range page {
 			table.Row(queue.Name, queue.modeColumn(),
 				queue.Pending, queue.Running, queue.Scheduled, queue.Blocked,
-				queue.DeadLetter, queue.CompletedTotal, queue.Workers, age(queue.OldestPendingAt, now))
+				queue.DeadLetter, queue.CompletedTotal, queue.Workers,
+				age(queue.OldestPendingAt, now))
 		}
 	}
 }
@@ -172,7 +174,7 @@ func (q Queue) Table(table *Table, now time.Time) {
 	table.Pair("mode", q.mode())
 	q.Health.table(table)
 	q.OpenBreakers.Table(table, q.Name, math.MaxInt, now)
-	q.holdsTable(table, now)
+	q.addHolds(table, now)
 
 	counts := []struct {
 		name  string
@@ -194,10 +196,11 @@ func (q Queue) Table(table *Table, now time.Time) {
 	}
 	table.Pair("oldest pending", Clock(q.OldestPendingAt, now))
 
-	table.Pair("history", fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes)))
+	history := fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes))
+	table.Pair("history", history)
 	decimal := func(n uint64) string { return fmt.Sprint(n) }
-	table.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, decimal))
-	table.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
+	table.Pair("live tasks", formatUsage(q.liveTasks(), q.Settings.MaxTasks, decimal))
+	table.Pair("live payloads", formatUsage(q.LiveBytes, q.Settings.MaxBytes, Size))
 	if q.JournalBytes > 0 {
 		table.Pair("with journals", Size(q.LiveBytes+q.JournalBytes))
 	}
@@ -205,26 +208,27 @@ func (q Queue) Table(table *Table, now time.Time) {
 	for i := range q.Quotas {
 		table.Pair("quota", q.Quotas[i].summary())
 	}
-	q.Settings.table(table)
+	q.Settings.addSettings(table)
 }
 
-func (q Queue) holdsTable(table *Table, now time.Time) {
+func (q Queue) addHolds(table *Table, now time.Time) {
 	for _, hold := range q.Holds {
 		table.Pair("hold", hold.Summary(now))
 	}
 	if q.MoreHolds {
-		table.Pair("hold", fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name))
+		hint := fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name)
+		table.Pair("hold", hint)
 	}
 	if q.Held != nil {
 		table.Pair("held", Count(*q.Held, "pending task"))
 	}
 }
 
-// live returns the number of tasks that count towards the queue's MaxTasks limit.
-func (q Queue) live() uint64 { return q.Pending + q.Running + q.Scheduled + q.Blocked }
+// liveTasks returns the number of tasks that count towards the queue's MaxTasks limit.
+func (q Queue) liveTasks() uint64 { return q.Pending + q.Running + q.Scheduled + q.Blocked }
 
-// usage formats an amount and its share of a limit. A limit of 0 means unlimited.
-func usage(used, limit uint64, format func(uint64) string) string {
+// formatUsage formats an amount and its share of a limit. A limit of 0 means unlimited.
+func formatUsage(used, limit uint64, format func(uint64) string) string {
 	if limit == 0 {
 		return format(used)
 	}
@@ -232,8 +236,8 @@ func usage(used, limit uint64, format func(uint64) string) string {
 	return fmt.Sprintf("%s of at most %s (%d%%)", format(used), format(limit), percent)
 }
 
-// table adds the settings that are set. Table.Pair omits a pair whose value is empty.
-func (s QueueSettings) table(table *Table) {
+// addSettings adds the settings that are set. Table.Pair omits a pair whose value is empty.
+func (s QueueSettings) addSettings(table *Table) {
 	count := func(name string, n uint64) {
 		if n > 0 {
 			table.Pair(name, fmt.Sprint(n))
@@ -259,8 +263,8 @@ func (s QueueSettings) table(table *Table) {
 	table.Pair("rate", s.Rate.text())
 	count("max running of a key", uint64(s.KeyMaxRunning))
 	table.Pair("rate of a key", s.KeyRate.text())
-	table.Pair("weights", weights(s.FairWeights))
-	table.Pair("fairness", s.fairness())
+	table.Pair("weights", formatWeights(s.FairWeights))
+	table.Pair("fairness", s.fairnessText())
 	if s.BegunFirst {
 		table.Pair("begun first", "yes")
 	}
@@ -274,8 +278,8 @@ func (s QueueSettings) table(table *Table) {
 	table.Pair("dead letter retention", seconds(s.DeadLetterRetentionSeconds))
 }
 
-// fairness describes the fairness setting. It returns "" for the default.
-func (s QueueSettings) fairness() string {
+// fairnessText describes the fairness setting. It returns "" for the default.
+func (s QueueSettings) fairnessText() string {
 	switch {
 	case s.Fairness == nil:
 		return ""
@@ -285,8 +289,8 @@ func (s QueueSettings) fairness() string {
 	return *s.Fairness
 }
 
-// weights lists the weights of fair keys, sorted by key.
-func weights(byKey map[string]uint32) string {
+// formatWeights lists the weights of fair keys, sorted by key.
+func formatWeights(byKey map[string]uint32) string {
 	var list []string
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		list = append(list, fmt.Sprintf("%s=%d", key, byKey[key]))

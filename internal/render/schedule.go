@@ -259,8 +259,8 @@ func (m Template) options(t *Table, indent string) {
 	if m.Ordered {
 		pair("ordered", "yes")
 	}
-	m.pairs(pair)
-	pair("labels", labels(m.Labels))
+	m.addSharedOptions(pair)
+	pair("labels", formatLabels(m.Labels))
 	pair("trace context", m.TraceContext)
 	pair("backoff", m.Backoff.text())
 }

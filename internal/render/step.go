@@ -79,7 +79,7 @@ func (s Step) Table(table *Table, now time.Time) {
 	table.Pair(s.Kind, s.Name)
 	table.Pair("number", fmt.Sprint(s.Number))
 	table.Pair("saved", Clock(s.FinishedAt, now))
-	table.Pair("value", s.value(payloadShown))
+	table.Pair("value", s.valueText(payloadShown))
 	table.Pair("omitted", WhyOmitted(s))
 }
 
@@ -91,8 +91,8 @@ func WhyOmitted(entries ...Step) string {
 	return "a finished task keeps large values only with 'queue set --keep-step-values', up to 1 MiB in total; viewers see no values"
 }
 
-// value returns up to limit characters of the entry's value, or says that it was omitted.
-func (s Step) value(limit int) string {
+// valueText returns up to limit characters of the entry's value, or says that it was omitted.
+func (s Step) valueText(limit int) string {
 	if s.ValueOmitted {
 		return "(" + Count(s.ValueBytes, "byte") + ", omitted)"
 	}
@@ -148,7 +148,7 @@ func Steps(now time.Time) func(*Table, []Step) {
 			if entry.StartedAt != nil && entry.FinishedAt != nil {
 				took = Span(entry.FinishedAt.Sub(*entry.StartedAt))
 			}
-			table.Row(entry.Number, entry.kind(), entry.Name, entry.state(retrying),
+			table.Row(entry.Number, entry.displayKind(), entry.Name, entry.displayState(retrying),
 				age(entry.StartedAt, now), took, entry.detail(now))
 		}
 	}
@@ -164,8 +164,9 @@ func (s Step) delayedStep() (name string, ok bool) {
 	return name, ok && isSleep && (s.Backoff == nil || *s.Backoff)
 }
 
-// kind returns the entry's kind for a table: the recorded kind, or "backoff" for a step's backoff.
-func (s Step) kind() string {
+// displayKind returns the entry's kind for a table: the recorded kind, or "backoff" for a step's
+// backoff.
+func (s Step) displayKind() string {
 	if _, ok := s.delayedStep(); ok {
 		return "backoff"
 	}
@@ -190,12 +191,17 @@ func retryingSteps(entries []Step) map[string]bool {
 // The server decides a race, but steps run in the worker, so a race entry lists only the candidates
 // that are not steps. If a step finishes first, the worker cancels the race entry, and records the
 // winner in a step entry with the race's name. The copy of the race takes its outcome from that
-// entry.
+// entry:
+//
+//	kind  name   state      value
+//	race  quote  cancelled                                   shown as done, with the value below
+//	step  quote  done       {"kind": "step", "name": "ask"}
 func withStepWinners(entries []Step) []Step {
 	step := rowlockv1.JournalEntry_step.String()
 	records := map[string]Step{}
 	for _, entry := range entries {
-		if kind, _ := entry.winner(); entry.Kind == step && kind == step {
+		winnerKind, _ := entry.winner()
+		if entry.Kind == step && winnerKind == step {
 			records[entry.Name] = entry
 		}
 	}
@@ -214,9 +220,9 @@ func withStepWinners(entries []Step) []Step {
 	return out
 }
 
-// state returns the entry's state for a table. For a failure, it adds whether a retry can undo it.
-// retrying is the result of retryingSteps.
-func (s Step) state(retrying map[string]bool) string {
+// displayState returns the entry's state for a table. For a failure, it adds whether a retry can
+// undo it. retrying is the result of retryingSteps.
+func (s Step) displayState(retrying map[string]bool) string {
 	failed := s.State == rowlockv1.JournalEntry_failed.String() ||
 		s.State == rowlockv1.JournalEntry_timed_out.String()
 	switch {
@@ -249,14 +255,14 @@ const valueShown = 80
 
 // detail describes the entry's child or mailbox, if any, and its error, deadline or value.
 func (s Step) detail(now time.Time) string {
-	text := cmp.Or(s.Error, s.value(valueShown))
+	text := cmp.Or(s.Error, s.valueText(valueShown))
 	if s.State == rowlockv1.JournalEntry_pending.String() && s.Deadline != nil {
 		text = "until " + Clock(s.Deadline, now)
 	}
 
 	switch {
 	case s.Kind == rowlockv1.JournalEntry_race.String():
-		text = s.race()
+		text = s.raceText()
 	case s.Attempt != 0:
 		text = fmt.Sprintf("attempt %d failed: %s", s.Attempt, text)
 	case s.ChildID != "":
@@ -267,8 +273,8 @@ func (s Step) detail(now time.Time) string {
 	return strings.TrimSpace(text)
 }
 
-// race describes the candidates of a race, and its winner.
-func (s Step) race() string {
+// raceText describes the candidates of a race, and its winner.
+func (s Step) raceText() string {
 	var parts []string
 	if kind, name := s.winner(); kind != "" {
 		parts = append(parts, fmt.Sprintf("won by %s %q", kind, name))
@@ -305,9 +311,9 @@ func abridged[T any](items []T) string {
 // stepsShown is the maximum number of journal entries in a task's table.
 const stepsShown = 20
 
-// pairs adds the latest entries to the table of a task, or the earliest if only the first page is
-// known.
-func (j *Journal) pairs(table *Table, id string, now time.Time) {
+// addEntries adds the latest entries to the table of a task, or the earliest if only the first page
+// is known.
+func (j *Journal) addEntries(table *Table, id string, now time.Time) {
 	if j == nil {
 		return
 	}
@@ -320,8 +326,9 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 
 	retrying := retryingSteps(j.Entries)
 	for _, entry := range shown {
-		text := fmt.Sprintf("%s, %s: %s", entry.Name, entry.state(retrying), entry.detail(now))
-		table.Pair(entry.kind(), strings.TrimSuffix(text, ": "))
+		text := fmt.Sprintf("%s, %s: %s",
+			entry.Name, entry.displayState(retrying), entry.detail(now))
+		table.Pair(entry.displayKind(), strings.TrimSuffix(text, ": "))
 	}
 	table.Pair("omitted", WhyOmitted(shown...))
 	if int(j.Total) > len(shown) {

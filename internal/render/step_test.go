@@ -23,7 +23,7 @@ func TestRaceThatAStepWonIsDone(t *testing.T) {
 	}
 	var rows, pairs Table
 	Steps(now)(&rows, entries)
-	(&Journal{Entries: entries}).pairs(&pairs, "T", now)
+	(&Journal{Entries: entries}).addEntries(&pairs, "T", now)
 	want := regexp.MustCompile(`race +carrier,? +done.* won by step "dhl"\n.*\n.*race +other,? +cancelled`)
 	for _, table := range []*Table{&rows, &pairs} {
 		var b bytes.Buffer
@@ -39,7 +39,7 @@ func TestRaceThatAStepWonIsDone(t *testing.T) {
 func TestStepWhoseBackoffHasEndedHasAttemptsLeft(t *testing.T) {
 	step := Step{Kind: "step", Name: "payment", State: "failed", Confirmed: true, Attempt: 1}
 	retrying := retryingSteps([]Step{{Kind: "sleep", Name: "payment (retry)", State: "done"}, step})
-	if got, want := step.state(retrying), "failed (has attempts left)"; got != want {
+	if got, want := step.displayState(retrying), "failed (has attempts left)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

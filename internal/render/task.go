@@ -114,12 +114,14 @@ type FailedTask struct {
 	WaitingForQueue string `json:"waiting_for_queue,omitempty"`
 }
 
-// pairs adds the options to a table, except for SingletonKey and Ordered, which the caller shows.
-func (o Options) pairs(pair func(name, value string)) {
+// addSharedOptions adds the options to a table, except for SingletonKey and Ordered, which the
+// caller shows.
+func (o Options) addSharedOptions(pair func(name, value string)) {
 	pair("sticky key", o.StickyKey)
-	pair("requires", labels(o.Require))
+	pair("requires", formatLabels(o.Require))
 	if handler := o.OnFailure; handler != nil {
-		pair("on failure", strings.TrimSuffix(handler.Kind+" in queue "+handler.Queue, " in queue "))
+		text := handler.Kind + " in queue " + handler.Queue
+		pair("on failure", strings.TrimSuffix(text, " in queue "))
 	}
 	pair("give up after", seconds(o.GiveUpAfterSeconds))
 	if o.Cost != 0 {
@@ -148,16 +150,16 @@ type TaskError struct {
 	StepAttempt uint32 `json:"step_attempt,omitempty"`
 }
 
-// attempt names the attempt that failed.
-func (e *TaskError) attempt() string {
+// attemptText names the attempt that failed.
+func (e *TaskError) attemptText() string {
 	if e.Step != "" {
 		return fmt.Sprintf("attempt %d of step %q", e.StepAttempt, e.Step)
 	}
 	return fmt.Sprintf("attempt %d", e.Attempt)
 }
 
-// stepFailures describes a step that is being retried. It returns "" for nil.
-func (e *TaskError) stepFailures() string {
+// stepFailuresText describes a step that is being retried. It returns "" for nil.
+func (e *TaskError) stepFailuresText() string {
 	if e == nil {
 		return ""
 	}
@@ -167,7 +169,7 @@ func (e *TaskError) stepFailures() string {
 }
 
 // RetryingStep describes a task by the last failed attempt of the step that it is retrying.
-func RetryingStep(e *TaskError) string { return "retrying step " + e.stepFailures() }
+func RetryingStep(e *TaskError) string { return "retrying step " + e.stepFailuresText() }
 
 // RunningStep is the oldest step of a task whose function is running.
 type RunningStep struct {
@@ -264,15 +266,15 @@ const matchPayloadShown = 40
 
 // summary returns the most useful fact about the task in a few words.
 func (t Task) summary(now time.Time) string {
-	if t.cancelling() {
+	if t.isCancelling() {
 		return strings.TrimSuffix("cancelling, "+t.activity(now), ", ")
 	}
 	return t.activity(now)
 }
 
-// cancelling reports whether the task has been cancelled gracefully and has not ended yet, so that
-// its handler still has time to clean up.
-func (t Task) cancelling() bool {
+// isCancelling reports whether the task has been cancelled gracefully and has not ended yet, so
+// that its handler still has time to clean up.
+func (t Task) isCancelling() bool {
 	return t.CancelAt != nil && t.FinishedAt == nil &&
 		t.State != rowlockv1.Task_dead_letter.String()
 }
@@ -330,12 +332,15 @@ func (t Task) lastError() (last *TaskError) {
 	}
 	if n := len(t.StepErrors); n > 0 && t.Reason == "expired" {
 		step := &t.StepErrors[n-1]
-		if last == nil || (step.At != nil && last.At != nil && step.At.After(*last.At)) {
+		if last == nil || isBefore(last.At, step.At) {
 			return step
 		}
 	}
 	return last
 }
+
+// isBefore reports whether both times are known, and a is before b.
+func isBefore(a, b *time.Time) bool { return a != nil && b != nil && a.Before(*b) }
 
 // failureCounts describes the failed attempts and worker deaths of a task that has errors. There
 // are two sources, and both can be too low: the task's counters can restart, and Errors keeps only
@@ -364,17 +369,17 @@ const payloadShown = 200
 
 // Table adds the task's details to table.
 func (t Task) Table(table *Table, now time.Time) {
-	t.statusPairs(table, now)
-	t.attemptPairs(table, now)
-	t.optionPairs(table)
-	t.relationPairs(table, now)
-	t.dataPairs(table)
-	t.Journal.pairs(table, t.ID, now)
-	t.errorPairs(table, now)
+	t.addStatus(table, now)
+	t.addAttempts(table, now)
+	t.addOptions(table)
+	t.addRelations(table, now)
+	t.addPayloadAndResult(table)
+	t.Journal.addEntries(table, t.ID, now)
+	t.addErrors(table, now)
 }
 
-// statusPairs adds what the task is, and what it is doing or waiting for.
-func (t Task) statusPairs(table *Table, now time.Time) {
+// addStatus adds what the task is, and what it is doing or waiting for.
+func (t Task) addStatus(table *Table, now time.Time) {
 	table.Pair("id", t.ID)
 	table.Pair("queue", t.Queue)
 	table.Pair("died in queue", t.OriginQueue)
@@ -383,21 +388,21 @@ func (t Task) statusPairs(table *Table, now time.Time) {
 	table.Pair("reason", t.Reason)
 
 	table.Pair("running step", t.RunningStep.text())
-	table.Pair("failing step", t.FailingStep.stepFailures())
+	table.Pair("failing step", t.FailingStep.stepFailuresText())
 	table.Pair("step runs again", Clock(t.StepRetryAt, now))
 	table.Pair("missed steps", strings.Join(t.MissedSteps, ", "))
 	table.Pair("waiting for", strings.Join(t.WaitingFor, ", "))
 	if t.Unreceived > 0 {
 		table.Pair("unreceived", Count(t.Unreceived, "message"))
 	}
-	if t.cancelling() {
+	if t.isCancelling() {
 		table.Pair("grace ends", Clock(t.CancelAt, now))
 	}
 	table.Pair("fingerprint", t.Fingerprint)
 }
 
-// attemptPairs adds the task's priority, its attempts and its times.
-func (t Task) attemptPairs(table *Table, now time.Time) {
+// addAttempts adds the task's priority, its attempts and its times.
+func (t Task) addAttempts(table *Table, now time.Time) {
 	table.Pair("priority", fmt.Sprint(t.Priority))
 	table.Pair("attempt", fmt.Sprintf("%d of %d", t.Attempt, t.MaxAttempts))
 	if t.WorkerDeaths > 0 {
@@ -415,13 +420,14 @@ func (t Task) attemptPairs(table *Table, now time.Time) {
 	table.Pair("timeout", seconds(t.TimeoutSeconds))
 
 	if progress := t.currentProgress(); progress != nil {
-		text := fmt.Sprintf("%d%% %s (%s ago)", progress.Percent, progress.Message, age(progress.At, now))
+		text := fmt.Sprintf("%d%% %s (%s ago)",
+			progress.Percent, progress.Message, age(progress.At, now))
 		table.Pair("progress", text)
 	}
 }
 
-// optionPairs adds the task's backoff, keys, labels and other options.
-func (t Task) optionPairs(table *Table) {
+// addOptions adds the task's backoff, keys, labels and other options.
+func (t Task) addOptions(table *Table) {
 	table.Pair("backoff", t.Backoff.text())
 	table.Pair("unique key", t.UniqueKey)
 	table.Pair("unique window", seconds(t.UniqueWindowSeconds))
@@ -431,15 +437,15 @@ func (t Task) optionPairs(table *Table) {
 	} else {
 		table.Pair("singleton key", t.SingletonKey)
 	}
-	t.pairs(table.Pair)
-	table.Pair("labels", labels(t.Labels))
+	t.addSharedOptions(table.Pair)
+	table.Pair("labels", formatLabels(t.Labels))
 	table.Pair("trace context", t.TraceContext)
 }
 
-// relationPairs adds the workflow, schedule, batch and tasks to which the task is related.
-func (t Task) relationPairs(table *Table, now time.Time) {
-	table.Pair("workflow", t.workflow())
-	table.Pair("depends on", t.dependsOn())
+// addRelations adds the workflow, schedule, batch and tasks to which the task is related.
+func (t Task) addRelations(table *Table, now time.Time) {
+	table.Pair("workflow", t.workflowText())
+	table.Pair("depends on", t.parentsText())
 	table.Pair("on parent failure", t.OnParentFailure)
 	table.Pair("spawned by", t.SpawnedBy)
 	table.Pair("retry of", t.RetryOf)
@@ -459,8 +465,8 @@ func (t Task) relationPairs(table *Table, now time.Time) {
 	}
 }
 
-// dataPairs adds the start of the task's payload and of its result.
-func (t Task) dataPairs(table *Table) {
+// addPayloadAndResult adds the start of the task's payload and of its result.
+func (t Task) addPayloadAndResult(table *Table) {
 	if t.Redacted {
 		table.Pair("payload", Count(t.PayloadBytes, "byte")+": [redacted]")
 	} else if t.PayloadBytes > 0 {
@@ -470,8 +476,8 @@ func (t Task) dataPairs(table *Table) {
 	table.Pair("result", Bytes(append(t.Result, t.ResultBase64...)).text(payloadShown))
 }
 
-// errorPairs adds the task's interruptions, and the errors of its steps and attempts.
-func (t Task) errorPairs(table *Table, now time.Time) {
+// addErrors adds the task's interruptions, and the errors of its steps and attempts.
+func (t Task) addErrors(table *Table, now time.Time) {
 	for _, lease := range t.Interruptions {
 		text := fmt.Sprintf("attempt %d, %s, on %s",
 			lease.Attempt, Clock(lease.EndedAt, now), orDash(lease.WorkerID))
@@ -479,13 +485,13 @@ func (t Task) errorPairs(table *Table, now time.Time) {
 	}
 	for _, e := range slices.Concat(t.StepErrors, t.Errors) {
 		text := fmt.Sprintf("%s, %s, %s on %s: %s",
-			e.attempt(), Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message)
+			e.attemptText(), Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message)
 		table.Pair("error", text)
 	}
 }
 
-// labels formats labels as key=value, sorted by key.
-func labels(values map[string]string) string {
+// formatLabels formats labels as key=value, sorted by key.
+func formatLabels(values map[string]string) string {
 	var parts []string
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		parts = append(parts, key+"="+values[key])
@@ -503,15 +509,15 @@ func orDash(s string) string {
 // currentProgress returns the progress of the latest attempt. It returns nil if the last report
 // came from an earlier attempt.
 func (t *Task) currentProgress() *Progress {
-	if p := t.Progress; p != nil && p.At != nil && t.StartedAt != nil && p.At.Before(*t.StartedAt) {
+	if t.Progress != nil && isBefore(t.Progress.At, t.StartedAt) {
 		return nil
 	}
 	return t.Progress
 }
 
-// progress formats the current progress as a suffix that starts with a comma. It returns "" if none
-// was reported.
-func (t *Task) progress() string {
+// progressSuffix formats the current progress as a suffix that starts with a comma. It returns ""
+// if none was reported.
+func (t *Task) progressSuffix() string {
 	switch report := t.currentProgress(); {
 	case report == nil || report.At == nil:
 		return ""
@@ -530,7 +536,7 @@ func Stuck(now time.Time) func(*Table, []Task) {
 		for i := range page {
 			task := &page[i]
 			attempt := fmt.Sprintf("%d/%d", task.Attempt, task.MaxAttempts)
-			progress := strings.TrimPrefix(task.progress(), ", ")
+			progress := strings.TrimPrefix(task.progressSuffix(), ", ")
 			table.Row(task.ID, task.Queue, orDash(task.Kind), orDash(task.WorkerID), attempt,
 				age(task.StartedAt, now), age(task.HeartbeatAt, now), orDash(progress))
 		}
@@ -543,8 +549,8 @@ type Dependency struct {
 	When   string `json:"when"`
 }
 
-// dependsOn lists the task's parents, including finished ones if they are known.
-func (t Task) dependsOn() string {
+// parentsText lists the task's parents, including finished ones if they are known.
+func (t Task) parentsText() string {
 	if len(t.Dependencies) == 0 {
 		return strings.Join(t.DependsOn, ", ")
 	}
@@ -560,7 +566,7 @@ func (t Task) dependsOn() string {
 	return strings.Join(parts, ", ")
 }
 
-func (t Task) workflow() string {
+func (t Task) workflowText() string {
 	if t.Ref == "" {
 		return t.WorkflowID
 	}

@@ -64,7 +64,7 @@ func Workers(now time.Time) func(*Table, []Worker) {
 			w := &page[i]
 			session := strconv.FormatUint(w.SessionID, 10) // a number would be aligned right, and indent the header
 			t.Row(session, w.WorkerID, w.State, orDash(w.Pool), w.queues(), orDash(strings.Join(w.Kinds, ",")), w.Running,
-				age(w.OpenedAt, now), age(w.HeartbeatAt, now), w.Outcomes.failures(), orDash(labels(w.Labels)))
+				age(w.OpenedAt, now), age(w.HeartbeatAt, now), w.Outcomes.failures(), orDash(formatLabels(w.Labels)))
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (w *BusyWorker) Table(t *Table, now time.Time) {
 		t.Pair("paused", fmt.Sprintf("for %s: %s", age(w.PausedSince, now), w.PausedReason))
 	}
 	t.Pair("pool", w.Pool)
-	t.Pair("labels", labels(w.Labels))
+	t.Pair("labels", formatLabels(w.Labels))
 	t.Pair("queues", w.queues())
 	t.Pair("kinds", strings.Join(w.Kinds, ","))
 	t.Pair("connected", Clock(w.OpenedAt, now))
@@ -102,7 +102,7 @@ func (w *BusyWorker) Table(t *Table, now time.Time) {
 	for i := range w.Tasks {
 		x := &w.Tasks[i]
 		t.Pair("task", fmt.Sprintf("%s of queue %s, attempt %d, running for %s, last progress %s ago%s",
-			x.ID, x.Queue, x.Attempt, age(x.StartedAt, now), age(x.HeartbeatAt, now), x.progress()))
+			x.ID, x.Queue, x.Attempt, age(x.StartedAt, now), age(x.HeartbeatAt, now), x.progressSuffix()))
 	}
 	if more := int(w.Running) - len(w.Tasks); more > 0 {
 		t.Pair("", fmt.Sprintf("and %d more", more))
