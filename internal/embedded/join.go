@@ -134,10 +134,10 @@ func (j *joiner) awaitTakeover(ctx context.Context) (*Server, error) {
 		hosted, err := j.takeOver(ctx)
 		switch {
 		case err == nil:
-			j.config.logger().Info("this process has taken over the server", "data_dir", j.config.Dir)
+			j.config.newLogger().Info("this process has taken over the server", "data_dir", j.config.Dir)
 			return hosted, nil
 		case ctx.Err() == nil && !errors.Is(err, nodeerror.ErrLocked): // ErrLocked means that another process was faster
-			j.config.logger().Error("this process cannot take over the server, and has disconnected", "error", err)
+			j.config.newLogger().Error("this process cannot take over the server, and has disconnected", "error", err)
 			return nil, fmt.Errorf("take over the server: %w", err)
 		}
 	}
@@ -149,7 +149,7 @@ func (j *joiner) takeOver(ctx context.Context) (*Server, error) {
 	if _, exists, err := store.LoadIdentity(j.config.Dir); err == nil && !exists { // a new, empty server would hide the loss
 		return nil, fmt.Errorf("data directory %s was moved or deleted", j.config.Dir)
 	}
-	hosted, member, err := host(ctx, j.config)
+	hosted, member, err := hostMember(ctx, j.config)
 	j.member.Store(member)
 	return hosted, err
 }
@@ -196,7 +196,7 @@ func (*joiner) RequireTransportSecurity() bool { return false }
 
 // dashboard returns a handler that forwards requests to the host, until this process takes over. It refuses them once running is done.
 func (j *joiner) dashboard(running context.Context, prefix string) http.Handler {
-	forward := server.ForwardDashboard(running, store.Dir(j.config.Dir), prefix, j.config.logger())
+	forward := server.ForwardDashboard(running, store.Dir(j.config.Dir), prefix, j.config.newLogger())
 	own := sync.OnceValue(func() http.Handler { return j.member.Load().Handler(prefix) })
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if j.member.Load() == nil {

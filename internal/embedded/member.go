@@ -35,20 +35,21 @@ const (
 	// firstNodeID names the member in a new directory.
 	firstNodeID        = "n1"
 	defaultMemoryLimit = 256 << 20
-	// events is the number of task transitions that are buffered for watchers. They take 3 MiB.
-	events = 1 << 16
-	day    = 24 * time.Hour
+	// eventBufferSize is the number of task transitions that are buffered for watchers. They take 3
+	// MiB.
+	eventBufferSize = 1 << 16
+	day             = 24 * time.Hour
 )
 
 // start makes one attempt to start a server.
 func start(ctx context.Context, settings settings) (*Server, error) {
-	hosted, _, err := host(ctx, settings)
+	hosted, _, err := hostMember(ctx, settings)
 	return hosted, err
 }
 
-// host is like start, and also returns the member.
-func host(ctx context.Context, settings settings) (*Server, *server.Server, error) {
-	config, err := settings.member(ctx)
+// hostMember is like start, and also returns the member.
+func hostMember(ctx context.Context, settings settings) (*Server, *server.Server, error) {
+	config, err := settings.memberConfig(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -92,10 +93,10 @@ func host(ctx context.Context, settings settings) (*Server, *server.Server, erro
 	}
 }
 
-// member validates the settings and returns the member's configuration. The member is the only one
-// in its cluster, so it has no Raft port. It shares the process with the program, so it does not
-// tune the Go runtime.
-func (c settings) member(ctx context.Context) (config server.Config, err error) {
+// memberConfig validates the settings and returns the member's configuration. The member is the
+// only one in its cluster, so it has no Raft port. It shares the process with the program, so it
+// does not tune the Go runtime.
+func (c settings) memberConfig(ctx context.Context) (config server.Config, err error) {
 	limit := cmp.Or(c.MemoryLimit, defaultMemoryLimit)
 	switch {
 	case c.Dir == "":
@@ -114,7 +115,8 @@ func (c settings) member(ctx context.Context) (config server.Config, err error) 
 		}
 	}
 
-	if c.Dir, err = filepath.Abs(c.Dir); err != nil { // the program may change its working directory
+	// The path is made absolute, because the program may change its working directory.
+	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return config, err
 	}
 	id, exists, err := store.LoadIdentity(c.Dir)
@@ -127,7 +129,7 @@ func (c settings) member(ctx context.Context) (config server.Config, err error) 
 			DataDir:         c.Dir,
 			NodeID:          cmp.Or(id.NodeID, firstNodeID),
 			RaftAddr:        inprocess.Addr,
-			Events:          events,
+			Events:          eventBufferSize,
 			TaskIDsFromOne:  c.forTest,
 			Memory:          raftfsm.MemoryConfig{Limit: uint64(limit)},
 			SupportedLevel:  c.supportedLevel,
@@ -144,11 +146,11 @@ func (c settings) member(ctx context.Context) (config server.Config, err error) 
 		Version:       version,
 		Socket:        !c.forTest,
 		RequireSocket: c.Join,
-		Logger:        c.logger(),
+		Logger:        c.newLogger(),
 		Insecure:      c.Insecure,
 	}
 
-	if err := c.secure(&config); err != nil {
+	if err := c.configureSecurity(&config); err != nil {
 		return config, err
 	}
 	if c.BackupTo == nil {
@@ -180,14 +182,14 @@ func (c settings) addBackups(config *server.Config) {
 	}
 }
 
-func (c settings) logger() *slog.Logger {
+func (c settings) newLogger() *slog.Logger {
 	warnings := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})
 	given := cmp.Or(c.Logger, slog.New(warnings))
 	return slog.New(fieldNameHandler{given.Handler()})
 }
 
-// secure loads the credentials, or checks that the ports need none.
-func (c settings) secure(config *server.Config) error {
+// configureSecurity loads the credentials, or checks that the ports need none.
+func (c settings) configureSecurity(config *server.Config) error {
 	for _, listener := range c.securityReport().GetListeners() {
 		if _, _, err := net.SplitHostPort(listener.GetAddress()); err != nil {
 			return err

@@ -67,7 +67,7 @@ func (s *Server) refuseJoin(reason error) error {
 		return err
 	}
 	select {
-	case s.refused <- reason:
+	case s.joinRefused <- reason:
 	default: // the server is already stopping
 	}
 	return reason

@@ -92,7 +92,7 @@ func (s *Server) whenReady(ctx context.Context) error {
 		select {
 		case <-s.node.Ready():
 			ready = true
-		case err := <-s.refused:
+		case err := <-s.joinRefused:
 			return err
 		case <-warning.C:
 			logger.Warn("not ready yet: no leader is known", "after", readyWarningDelay)

@@ -27,7 +27,7 @@ type Server struct {
 	api         *rpc.Server
 	dashboard   net.Listener // the dashboard's Unix socket, or nil
 	memory      *memoryTuner // nil without Config.Memory
-	refused     chan error   // receives the reason if the server must not join its cluster
+	joinRefused chan error   // receives the reason if the server must not join its cluster
 }
 
 // New opens the data directory and the listeners. With an empty directory it blocks until it has
@@ -47,7 +47,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	s := &Server{
 		config:      cfg,
 		credentials: memberCredentials{cfg.Security, cfg.API.Bootstrap.Token},
-		refused:     make(chan error, 1),
+		joinRefused: make(chan error, 1),
 	}
 
 	// openNode can wait a long time for a cluster, so renewed certificates must be loaded before Run
