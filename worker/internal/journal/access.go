@@ -29,7 +29,7 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 		if w.GetTaskId() == "" {
 			w.TaskId = j.attempt.Task.GetId()
 			w.Token = j.attempt.Task.GetToken()
-			w.ConfirmsFailures = j.level6()
+			w.ConfirmsFailures = j.hasLevel6()
 		}
 	}
 	ctx := j.ctx
@@ -50,15 +50,15 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 			s := j.slotOf(keyOf(e))
 			s.current.Store(e)
 			s.ended, s.after = time.Time{}, nil
-			j.recorded = j.recorded || !r.GetExisting()
-			if j.level6() && !r.GetExisting() && (e.GetState() == pb.JournalEntry_done || e.GetKind() == pb.JournalEntry_child) {
+			j.wroteNewEntry = j.wroteNewEntry || !r.GetExisting()
+			if j.hasLevel6() && !r.GetExisting() && (e.GetState() == pb.JournalEntry_done || e.GetKind() == pb.JournalEntry_child) {
 				j.progressed.Store(true)
 			}
 		}
 		if r.GetCancelRequested() {
 			j.noteCancellation()
 		}
-		j.pause = max(j.pause, duration(r.GetPauseSeconds()))
+		j.pause = max(j.pause, durationOf(r.GetPauseSeconds()))
 	}
 	return results, nil
 }
@@ -114,7 +114,7 @@ func (j *Journal) removed(slots []*slot, written key) {
 		}
 	}
 	gone := func(f *failure) bool { return j.slots[f.slot.key] != f.slot }
-	j.open, j.standing = slices.DeleteFunc(j.open, gone), slices.DeleteFunc(j.standing, gone)
+	j.openFailures, j.standingFailures = slices.DeleteFunc(j.openFailures, gone), slices.DeleteFunc(j.standingFailures, gone)
 }
 
 // noRoom reports whether a write was refused because of the cluster's load, which is not the task's fault.

@@ -22,16 +22,16 @@ func Shield(ctx context.Context, fn func() error) error {
 	}
 	j := s.journal
 	j.mu.Lock()
-	j.shields++
+	j.activeShields++
 	j.mu.Unlock()
 	defer func() {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		j.shields--
+		j.activeShields--
 		for i := range s.waits { // fn has returned only because the scope is suspended
 			s.waits[i].shielded, j.shieldSuspended = true, true
 		}
-		if j.shields == 0 && !j.shieldSuspended {
+		if j.activeShields == 0 && !j.shieldSuspended {
 			for w := range j.waits {
 				w.inShield = false
 			}
@@ -60,7 +60,7 @@ func (j *Journal) noteCancellation() {
 
 // stopRunning cancels the contexts of the running steps, unless they may be compensations. The caller holds mu.
 func (j *Journal) stopRunning() {
-	if len(j.running) == 0 || !j.level7() || j.shields > 0 || j.sawStepFailure {
+	if len(j.running) == 0 || !j.hasLevel7() || j.activeShields > 0 || j.sawStepFailure {
 		return
 	}
 	for c := range j.running {
@@ -109,18 +109,18 @@ func (j *Journal) expectWait(k key) (done func()) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.expected == nil {
-		j.expected = map[key]bool{}
+	if j.expectedWaits == nil {
+		j.expectedWaits = map[key]bool{}
 	}
-	j.expected[k] = true
+	j.expectedWaits[k] = true
 	return func() { j.stopExpecting(k) }
 }
 
 func (j *Journal) stopExpecting(k key) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.expected[k] {
-		delete(j.expected, k)
+	if j.expectedWaits[k] {
+		delete(j.expectedWaits, k)
 		j.notify()
 	}
 }
@@ -129,7 +129,7 @@ func (j *Journal) stopExpecting(k key) {
 func (j *Journal) awaitExpected() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for len(j.expected) > 0 && j.level7() {
+	for len(j.expectedWaits) > 0 && j.hasLevel7() {
 		changes := j.changes()
 		j.mu.Unlock()
 		<-changes
@@ -141,18 +141,18 @@ func (j *Journal) awaitExpected() {
 // interrupt then returns nil.
 func (c *stepCall) interrupt(stopped bool) error {
 	j, k := c.journal, c.slot.key
-	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.level7()}, c.backoff()
+	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.hasLevel7()}, c.reachBackoff()
 	j.awaitExpected()
-	j.settling.Lock() // a refresh would write an interrupted step's sleep again
-	defer j.settling.Unlock()
+	j.settleMu.Lock() // a refresh would write an interrupted step's sleep again
+	defer j.settleMu.Unlock()
 	j.mu.Lock()
-	if !stopped && j.shields > 0 { // a Shield has begun in the meantime
+	if !stopped && j.activeShields > 0 { // a Shield has begun in the meantime
 		j.mu.Unlock()
 		return nil
 	}
 	var waits []*wait
 	for other := range j.waits {
-		if j.level7() && !other.inShield {
+		if j.hasLevel7() && !other.inShield {
 			waits, w.Cancel = append(waits, other), append(w.Cancel, other.numbers...)
 		}
 	}

@@ -11,15 +11,16 @@ import (
 )
 
 // First and All wait for handles, which stand for sleeps, signals, children or steps. A candidate
-// is a step that the handler passes to them as a handle instead of running it directly. A call of
-// First is a race: the first handle to end wins, and the others lose.
+// is a step that the handler passes to First or All as a handle instead of running it directly. A
+// call of First is a race: the first handle to end wins, and the others lose.
 //
-// The caller's goroutine runs drive, which launches each attempt of a candidate when it is due, and
-// suspends the caller's scope once all candidates wait for a retry. When a candidate loses its
-// race, abandon stops it. race_of_steps.go decides and records the winner.
+// The caller's goroutine runs driveCandidates, which launches each attempt of a candidate when it
+// is due, and suspends the caller's scope once all candidates wait for a retry. When a candidate
+// loses its race, abandon stops it. race_of_steps.go decides and records the winner.
 
-// maxPoll is the maximum interval between polls of a race's other handles while its steps run.
-const maxPoll = time.Second
+// maxPollInterval is the maximum interval between polls of a race's other handles while its steps
+// run.
+const maxPollInterval = time.Second
 
 // errAbandoned ends the attempt of a candidate that has lost its race. Nothing is recorded for that
 // attempt.
@@ -27,6 +28,14 @@ var errAbandoned = errors.New("the step has lost its race")
 
 // candidate is a step that runs when First or All needs it. Each of its attempts is a call of Step
 // in a goroutine and scope of its own, so that its backoff suspends nothing else.
+//
+// launch and end move a candidate between four states, in each of which at most one field is set:
+//
+//	state        field    entered when
+//	idle         none     the candidate is new, or its attempt was abandoned
+//	running      stop     launch starts an attempt
+//	backing off  waits    the attempt suspends its scope, usually for the step's backoff
+//	ended        result   the attempt ends in any other way
 type candidate struct {
 	ctx     context.Context
 	journal *Journal
@@ -101,9 +110,12 @@ func (c *candidate) hasEnded() bool {
 	return entry != nil && !entry.GetReopened() && c.backoff().entry() == nil
 }
 
+// isRunning reports whether an attempt is in progress. The caller holds mu.
+func (c *candidate) isRunning() bool { return c.stop != nil }
+
 // isDue reports whether the next attempt may start. The caller holds mu.
 func (c *candidate) isDue() bool {
-	if c.stop != nil || c.result != nil {
+	if c.isRunning() || c.result != nil {
 		return false
 	}
 	if c.waits == nil {
@@ -112,7 +124,8 @@ func (c *candidate) isDue() bool {
 
 	// The last attempt is suspended. If it waits for the backoff, the next is due when that ends.
 	backoff := c.backoff()
-	return backoff != nil && slices.Contains(c.waits[0].slots, backoff) && !pending(backoff.entry())
+	waitsForBackoff := backoff != nil && slices.Contains(c.waits[0].slots, backoff)
+	return waitsForBackoff && !pending(backoff.entry())
 }
 
 // launch starts an attempt. The caller holds mu.
@@ -180,7 +193,8 @@ func (c *candidate) end(branch *scope, result ending) {
 	defer j.mu.Unlock()
 
 	// An attempt that waits for its backoff has suspended only its own branch. The wait is removed
-	// from the journal's waits, and drive adds it again if it suspends the handler's scope.
+	// from the journal's waits, and driveCandidates adds it again if it suspends the handler's
+	// scope.
 	for w := range j.waits {
 		if c.backoff() != nil && slices.Contains(w.slots, c.backoff()) {
 			delete(j.waits, w)
@@ -195,13 +209,13 @@ func (c *candidate) end(branch *scope, result ending) {
 	j.notify()
 }
 
-// drive runs the attempts of candidates until done, which is called with mu held, returns true. It
-// suspends the scope if all the candidates wait for a retry.
+// driveCandidates runs the attempts of candidates until done, which is called with mu held, returns
+// true. It suspends the scope if all the candidates wait for a retry.
 //
 // The handles that are not steps, such as sleeps and signals, end on the servers. race is the slot
 // of the entry that ends when the first of them does, or nil. deadline is the earliest of their
 // deadlines, or zero.
-func (s *scope) drive(
+func (s *scope) driveCandidates(
 	ctx context.Context,
 	steps []*candidate,
 	race *slot,
@@ -209,7 +223,7 @@ func (s *scope) drive(
 	done func() bool,
 ) error {
 	j := s.journal
-	polled := time.Now()
+	lastPoll := time.Now()
 	for {
 		j.mu.Lock()
 		if err := s.refusal(); err != nil || done() {
@@ -227,7 +241,7 @@ func (s *scope) drive(
 				due:     deadline,
 			})
 		}
-		next := firstOf(waits)
+		next := combineRefreshable(waits)
 
 		// With no attempt running, only the end of a wait can make progress.
 		if !running {
@@ -241,19 +255,20 @@ func (s *scope) drive(
 		}
 
 		// While attempts run, the scope cannot suspend, so the servers are polled for the state of the
-		// waits: when the first is due, and at least every maxPoll. Two polls are at least refreshPause
-		// apart.
-		if latest := polled.Add(maxPoll); next.due.IsZero() || next.due.After(latest) {
+		// waits: when the first is due, and at least every maxPollInterval. Two polls are at least
+		// refreshPause apart.
+		latest := lastPoll.Add(maxPollInterval)
+		if next.due.IsZero() || next.due.After(latest) {
 			next.due = latest
 		}
-		delay := max(time.Until(next.due), refreshPause-time.Since(polled))
+		delay := max(time.Until(next.due), refreshPause-time.Since(lastPoll))
 		select {
 		case <-changes:
 		case <-ctx.Done():
-			return j.interrupted(interruption(ctx))
+			return j.noteInterruption(interruption(ctx))
 		case <-time.After(delay):
 			j.refresh(&next)
-			polled = time.Now()
+			lastPoll = time.Now()
 		}
 	}
 }
@@ -265,7 +280,7 @@ func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
 		if step.isDue() {
 			step.launch(s)
 		}
-		running = running || step.stop != nil
+		running = running || step.isRunning()
 
 		for _, w := range step.waits {
 			if len(w.slots) > 0 {
@@ -277,11 +292,11 @@ func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
 	return waits, running
 }
 
-// firstOf returns a wait that ends no later than the first of several. Unlike combine, it keeps
-// their slots and their earliest due time, so that the wait can be refreshed and end without a
-// suspension.
-func firstOf(waits []wait) wait {
-	first := combine(waits)
+// combineRefreshable returns a wait that ends no later than the first of several. Unlike
+// combineWaits, it keeps their slots and their earliest due time, so that the wait can be refreshed
+// and end without a suspension.
+func combineRefreshable(waits []wait) wait {
+	first := combineWaits(waits)
 	first.first = true
 	for _, w := range waits {
 		first.slots = append(first.slots, w.slots...)
@@ -300,14 +315,13 @@ func (j *Journal) abandon(steps []*candidate) {
 	defer j.mu.Unlock()
 
 	for _, c := range steps {
-		if c.stop != nil {
+		if c.isRunning() {
 			c.stop()
 		}
 	}
 
 	// Each attempt clears stop in end, which needs mu.
-	isRunning := func(c *candidate) bool { return c.stop != nil }
-	for slices.ContainsFunc(steps, isRunning) {
+	for slices.ContainsFunc(steps, (*candidate).isRunning) {
 		changes := j.changes()
 		j.mu.Unlock()
 		<-changes
@@ -315,8 +329,9 @@ func (j *Journal) abandon(steps []*candidate) {
 	}
 }
 
-// split returns the steps among handles that have not lost a race, and the handles that are not steps.
-func (j *Journal) split(handles []Handle) (steps []*candidate, others []Handle) {
+// splitHandles returns the steps among handles that have not lost a race, and the handles that are
+// not steps.
+func (j *Journal) splitHandles(handles []Handle) (steps []*candidate, others []Handle) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
@@ -330,12 +345,12 @@ func (j *Journal) split(handles []Handle) (steps []*candidate, others []Handle) 
 	return steps, others
 }
 
-// complete runs candidates until each has a result.
-func (s *scope) complete(ctx context.Context, steps []*candidate) error {
+// runCandidates runs candidates until each has a result.
+func (s *scope) runCandidates(ctx context.Context, steps []*candidate) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	return s.drive(ctx, steps, nil /* race */, time.Time{} /* deadline */, func() bool {
+	return s.driveCandidates(ctx, steps, nil /* race */, time.Time{} /* deadline */, func() bool {
 		return !slices.ContainsFunc(steps, func(c *candidate) bool { return c.result == nil })
 	})
 }

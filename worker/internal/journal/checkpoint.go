@@ -12,9 +12,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A checkpoint is an entry that each save overwrites. A save can also forget the entries with
-// a name prefix, so that a loop can use their names again. That starts a new iteration of the
-// prefix, which gives those steps new idempotency keys.
+// A checkpoint is an entry that each save overwrites. A save can also forget the entries with a
+// name prefix, so that a loop can use their names again. That starts a new iteration of the prefix,
+// which gives those steps new idempotency keys. After a save that forgets "page/" in task T, for
+// example:
+//
+//	step         iteration  idempotency key
+//	page/fetch   N > 0      T.N/page/fetch
+//	summary      0          T/summary
 //
 // A replay runs the handler from the top, so it repeats the saves of earlier attempts. Writing them
 // would set the stored value back to an older one. A save that may be such a repeat is therefore
@@ -26,7 +31,7 @@ type Checkpoint struct {
 	journal *Journal
 	key     key
 
-	saving sync.Mutex     // orders the revisions, and guards what follows
+	saveMu sync.Mutex     // orders the revisions, and guards what follows
 	value  []byte         // the last written value, decoded
 	replay *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
 
@@ -71,9 +76,9 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	}
 	defer scope.leave()
 
-	c.saving.Lock()
-	first := c.saveNumber == 0
-	if first || !bytes.Equal(value, c.latest) {
+	c.saveMu.Lock()
+	isFirstSave := c.saveNumber == 0
+	if isFirstSave || !bytes.Equal(value, c.latest) {
 		c.saveNumber++
 	}
 	c.latest = value
@@ -81,11 +86,11 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 
 	// A save that forgets entries is never held. Once a save is written, the replay is over.
 	stopping := ctx.Err() != nil
-	held := len(prefixes) == 0 && c.hold(first, stopping)
+	held := len(prefixes) == 0 && c.hold(isFirstSave, stopping)
 	if !held {
 		c.replay = nil
 	}
-	c.saving.Unlock()
+	c.saveMu.Unlock()
 
 	if !held {
 		err = c.writeNew(value, number, prefixes)
@@ -93,22 +98,22 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	if err != nil || ctx.Err() == nil {
 		return err
 	}
-	return scope.journal.interrupted(interruption(ctx))
+	return scope.journal.noteInterruption(interruption(ctx))
 }
 
 // writeNew writes a value that does not repeat an earlier save.
 func (c *Checkpoint) writeNew(value []byte, number uint64, prefixes []string) error {
-	// c.saving must not be locked yet, because beforeRecord locks it to write a held save.
+	// c.saveMu must not be locked yet, because beforeRecord locks it to write a held save.
 	if err := c.journal.beforeRecord(true /* isNew */); err != nil {
 		return err
 	}
 
-	c.saving.Lock()
-	defer c.saving.Unlock()
+	c.saveMu.Lock()
+	defer c.saveMu.Unlock()
 	return c.write(value, number, prefixes)
 }
 
-// write writes a value with its save number. The caller holds saving.
+// write writes a value with its save number. The caller holds saveMu.
 func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error {
 	j := c.journal
 	write, err := j.valueWrite(c.key, value)
@@ -160,11 +165,14 @@ func (j *Journal) prepareForget(write *pb.JournalWrite, prefixes []string) (forg
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	own := key{write.GetKind(), write.GetName()}
+	checkpointKey := key{write.GetKind(), write.GetName()}
 	for slotKey, slot := range j.slots {
 		isSignal := slotKey.kind == pb.JournalEntry_signal
-		if slot.entry() == nil || slotKey == own || (isSignal && !slot.used) {
+		if slot.entry() == nil || slotKey == checkpointKey {
 			continue
+		}
+		if isSignal && !slot.used {
+			continue // this attempt has not waited for the signal
 		}
 		matches := func(prefix string) bool { return strings.HasPrefix(slotKey.name, prefix) }
 		if !slices.ContainsFunc(prefixes, matches) {
@@ -173,12 +181,12 @@ func (j *Journal) prepareForget(write *pb.JournalWrite, prefixes []string) (forg
 		forgotten = append(forgotten, slot)
 
 		// Cancelling a signal that the handler has not received returns its message to the mailbox.
-		if isSignal && !slot.given && j.level6() {
+		if isSignal && !slot.given && j.hasLevel6() {
 			write.Cancel = append(write.Cancel, slot.entry().GetNumber())
 		}
 	}
 
-	if j.level6() && len(forgotten) > 0 {
+	if j.hasLevel6() && len(forgotten) > 0 {
 		write.ForgetPrefix = commonPrefix(prefixes)
 	}
 	return forgotten
@@ -199,7 +207,7 @@ func commonPrefix(prefixes []string) string {
 // IdempotencyKey returns the key of a step, which is the same in all attempts and differs between
 // the iterations of a loop.
 func (j *Journal) IdempotencyKey(name string) string {
-	j.loading.Do(j.load)
+	j.loadOnce.Do(j.load)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 

@@ -55,18 +55,18 @@ func (j *Journal) entryAfter(number uint32) (first *slot) {
 }
 
 // caughtUp reports whether the replay has passed the stored save. There are three signs of that. A deploy can remove or fake any one of
-// them, so two decide. No save precedes the first of a run, so a replay cannot repeat one. The caller holds saving and mu.
+// them, so two decide. No save precedes the first of a run, so a replay cannot repeat one. The caller holds saveMu and mu.
 func (c *Checkpoint) caughtUp() bool {
 	r, j := c.replay, c.journal
 	stored := r.storedNumber()
-	counted := c.saveNumber >= stored || j.horizon > 0 // a handler that resumes from a cursor skips saves
+	counted := c.saveNumber >= stored || j.checkpointHorizon > 0 // a handler that resumes from a cursor skips saves
 	passed := j.hasPassed(r.next)
 	return stored <= 1 || r.sawStored && (counted || passed) || counted && passed
 }
 
 // isCurrent reports whether the latest save is the status of a handler that suspends now: the replay has passed the newest step or wait.
 // A deploy may have added that entry before the stored save, so an earlier save also needs the entry that followed the stored one. The
-// caller holds saving and mu.
+// caller holds saveMu and mu.
 func (c *Checkpoint) isCurrent() bool {
 	r, j := c.replay, c.journal
 	return r.afterNewest || j.hasPassed(j.newest) && j.hasPassed(r.next)
@@ -76,23 +76,23 @@ func (c *Checkpoint) isCurrent() bool {
 func (j *Journal) hasPassed(s *slot) bool { return s == nil || s.reached || j.skips(s) }
 
 // skips reports whether an entry precedes a checkpoint from which the handler has resumed. The caller holds mu.
-func (j *Journal) skips(s *slot) bool { return s.entry().GetPosition() < j.horizon }
+func (j *Journal) skips(s *slot) bool { return s.entry().GetPosition() < j.checkpointHorizon }
 
 // NoteRead is called when the handler reads the value. If that is the stored one, the handler continues from there instead of repeating
 // its saves, and so do the save numbers.
 func (c *Checkpoint) NoteRead() {
-	c.saving.Lock()
-	defer c.saving.Unlock()
+	c.saveMu.Lock()
+	defer c.saveMu.Unlock()
 	if r, j := c.replay, c.journal; r != nil && c.saveNumber == 0 {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		c.latest, c.saveNumber = c.value, r.storedNumber()
-		c.replay, j.horizon = nil, max(j.horizon, r.slot.entry().GetNumber())
+		c.replay, j.checkpointHorizon = nil, max(j.checkpointHorizon, r.slot.entry().GetNumber())
 	}
 }
 
 // hold keeps the latest save in memory if it may repeat an earlier one, and reports whether it did. first means that it is the attempt's
-// first, and stopping that no later write may come. The caller holds saving.
+// first, and stopping that no later write may come. The caller holds saveMu.
 func (c *Checkpoint) hold(first, stopping bool) bool {
 	r, j := c.replay, c.journal
 	j.mu.Lock()
@@ -101,10 +101,10 @@ func (c *Checkpoint) hold(first, stopping bool) bool {
 		return false
 	}
 	if first {
-		j.held = append(j.held, c)
+		j.heldCheckpoints = append(j.heldCheckpoints, c)
 	}
 	r.sawStored, r.afterNewest = r.sawStored || bytes.Equal(c.latest, c.value), j.hasPassed(j.newest)
-	isNew := c.saveNumber > r.storedNumber() || j.working || stopping
+	isNew := c.saveNumber > r.storedNumber() || j.startedNewWork || stopping
 	return !isNew || !c.caughtUp()
 }
 
@@ -120,8 +120,8 @@ const (
 // saveHeld writes the held saves that are due.
 func (j *Journal) saveHeld(at occasion) error {
 	j.mu.Lock()
-	held := slices.Clone(j.held)
-	j.working = true
+	held := slices.Clone(j.heldCheckpoints)
+	j.startedNewWork = true
 	j.mu.Unlock()
 	for _, c := range held {
 		if err := c.saveHeld(at); err != nil {
@@ -132,14 +132,14 @@ func (j *Journal) saveHeld(at occasion) error {
 }
 
 func (c *Checkpoint) saveHeld(at occasion) error {
-	c.saving.Lock()
-	defer c.saving.Unlock()
+	c.saveMu.Lock()
+	defer c.saveMu.Unlock()
 	r, j := c.replay, c.journal
 	j.mu.Lock()
 	holds := r != nil && j.slots[c.key] == r.slot // another checkpoint may have forgotten this one
 	behind := holds && at != atCompletion && !c.caughtUp() && (at != atSuspension || !c.isCurrent())
 	if !behind {
-		c.replay, j.held = nil, slices.DeleteFunc(j.held, func(other *Checkpoint) bool { return other == c })
+		c.replay, j.heldCheckpoints = nil, slices.DeleteFunc(j.heldCheckpoints, func(other *Checkpoint) bool { return other == c })
 	}
 	j.mu.Unlock()
 	if behind || !holds || bytes.Equal(c.latest, c.value) {

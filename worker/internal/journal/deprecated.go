@@ -20,7 +20,7 @@ func (c *stepCall) blocksScope() bool {
 		return c.isOwner(c.ctx)
 	}
 	c.journal.mu.Lock()
-	alone := c.active == 1
+	alone := c.activeOps == 1
 	c.journal.mu.Unlock()
 	return alone && patience() == 0
 }
@@ -28,10 +28,10 @@ func (c *stepCall) blocksScope() bool {
 // settle writes the open failures of Step. owner is the scope whose own goroutine or script starts an operation, or nil. The failures that
 // have blocked it stand.
 func (j *Journal) settle(owner *scope, retried key) error {
-	j.settling.Lock()
-	defer j.settling.Unlock()
+	j.settleMu.Lock()
+	defer j.settleMu.Unlock()
 	j.mu.Lock()
-	open := slices.DeleteFunc(slices.Clone(j.open), func(f *failure) bool { return !f.undecided() || f.slot.key == retried })
+	open := slices.DeleteFunc(slices.Clone(j.openFailures), func(f *failure) bool { return !f.undecided() || f.slot.key == retried })
 	j.mu.Unlock()
 	var confirmed []*slot
 	for _, f := range open {
@@ -55,7 +55,7 @@ func (c *stepCall) recordBeforeWaits() error {
 	j.mu.Lock()
 	races := len(c.parked) > 0 && c.refusal() == nil
 	j.mu.Unlock()
-	if !races || !j.level6() || c.slot.entry() != nil {
+	if !races || !j.hasLevel6() || c.slot.entry() != nil {
 		return nil
 	}
 	if err := j.settle(nil, key{}); err != nil {
@@ -68,11 +68,11 @@ func (c *stepCall) recordBeforeWaits() error {
 // writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the retry runs those steps, unless the
 // journal has a provisional failure. They may then be its compensations, and the retry's experiment needs their entries.
 func (j *Journal) writePossibleCompensations() error {
-	j.settling.Lock()
-	defer j.settling.Unlock()
+	j.settleMu.Lock()
+	defer j.settleMu.Unlock()
 	undecided := false
 	j.mu.Lock()
-	open := slices.Clone(j.open)
+	open := slices.Clone(j.openFailures)
 	for _, s := range j.slots {
 		undecided = undecided || s.kind == pb.JournalEntry_step && s.entry().GetProvisional()
 	}
@@ -87,7 +87,7 @@ func (j *Journal) writePossibleCompensations() error {
 	return nil
 }
 
-// writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settling.
+// writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settleMu.
 func (j *Journal) writeFailure(f *failure, stands bool) error {
 	j.mu.Lock()
 	backoff, old := j.backoffOf(f.slot.name), f.slot.entry()
@@ -124,12 +124,12 @@ func (j *Journal) supersede(s *slot) {
 	if s.failures == 0 {
 		return
 	}
-	j.settling.Lock()
-	defer j.settling.Unlock()
+	j.settleMu.Lock()
+	defer j.settleMu.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	own := func(f *failure) bool { return f.slot == s }
-	j.open, j.standing = slices.DeleteFunc(j.open, own), slices.DeleteFunc(j.standing, own)
+	j.openFailures, j.standingFailures = slices.DeleteFunc(j.openFailures, own), slices.DeleteFunc(j.standingFailures, own)
 }
 
 // replayStep returns the recorded error of a Step, or nil if the step has to run.
@@ -145,7 +145,7 @@ func (c *stepCall) replayStep(e *pb.JournalEntry, d detail) error {
 	}
 	c.awaitFailure(e, d)
 	if c.Run {
-		return c.deliverRun(e, d)
+		return c.deliverRunFailure(e, d)
 	}
 	final, err := c.Policy != nil && !d.Cancelled, d.rebuild(e)
 	if final {

@@ -24,7 +24,7 @@ type failure struct {
 	// The remaining fields are for Step.
 	owner     *scope // the scope that the call has blocked, if any
 	delivered time.Time
-	unwritten *failedRun // nil once the journal has the failure; guarded by Journal.settling
+	unwritten *failedRun // nil once the journal has the failure; guarded by Journal.settleMu
 }
 
 func (f *failure) ofStep() bool { return f.slot.kind == pb.JournalEntry_step }
@@ -60,10 +60,10 @@ func newRun(err error, begin time.Time) *failedRun {
 // failureWrite returns the write that records a failed run.
 func (j *Journal) failureWrite(k key, run *failedRun, reopen pb.JournalWrite_Reopen) (*pb.JournalWrite, error) {
 	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: run.message, Seconds: run.took.Seconds()}
-	if !j.level6() {
+	if !j.hasLevel6() {
 		return w, nil
 	}
-	w.Run = run.detail.Failure != nil && j.level7()
+	w.Run = run.detail.Failure != nil && j.hasLevel7()
 	w.Reopen, run.detail.Elapsed = reopen, time.Since(run.begin).Round(time.Millisecond).Seconds()
 	subject := client.EntrySubject(&pb.JournalEntry{Kind: k.kind, Name: k.name})
 	for round := 0; ; round++ {
@@ -118,9 +118,9 @@ func (j *Journal) confirm(slots ...*slot) error {
 func (j *Journal) stand(s *slot) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.open = slices.DeleteFunc(j.open, func(f *failure) bool {
+	j.openFailures = slices.DeleteFunc(j.openFailures, func(f *failure) bool {
 		if f.slot == s {
-			j.standing = append(j.standing, f)
+			j.standingFailures = append(j.standingFailures, f)
 		}
 		return f.slot == s
 	})
@@ -129,18 +129,18 @@ func (j *Journal) stand(s *slot) {
 // deliverHandle notes that the handler learns of a child's failure or a timeout. The caller holds mu.
 func (j *Journal) deliverHandle(h *slot, err error) {
 	j.sawOtherFailure = j.sawOtherFailure || h.entry().GetState() != pb.JournalEntry_cancelled
-	if h.entry().GetProvisional() && j.slots[h.key] == h && !slices.ContainsFunc(j.open, func(f *failure) bool { return f.slot == h }) {
-		j.open = append(j.open, &failure{slot: h, err: err})
+	if h.entry().GetProvisional() && j.slots[h.key] == h && !slices.ContainsFunc(j.openFailures, func(f *failure) bool { return f.slot == h }) {
+		j.openFailures = append(j.openFailures, &failure{slot: h, err: err})
 	}
 }
 
 // confirmWhere makes the selected open failures stand.
 func (j *Journal) confirmWhere(selects func(*failure) bool) error {
-	j.settling.Lock()
-	defer j.settling.Unlock()
+	j.settleMu.Lock()
+	defer j.settleMu.Unlock()
 	var selected []*slot
 	j.mu.Lock()
-	for _, f := range j.open {
+	for _, f := range j.openFailures {
 		if selects(f) {
 			selected = append(selected, f.slot)
 		}
@@ -161,7 +161,7 @@ func (j *Journal) beforeRecord(isNew bool) error {
 // beforeEntry is beforeRecord for an entry that must not be created after ctx is done.
 func (s *scope) beforeEntry(ctx context.Context, isNew bool) error {
 	if ctx.Err() != nil {
-		return s.journal.interrupted(interruption(ctx))
+		return s.journal.noteInterruption(interruption(ctx))
 	}
 	return s.journal.beforeRecord(isNew)
 }

@@ -37,7 +37,7 @@ func Timer(ctx context.Context, name string, d time.Duration, until time.Time) (
 		if !until.IsZero() {
 			d = time.Until(until)
 		}
-		if until.IsZero() || !j.level6() || d > maxDuration || until.Unix() <= 0 {
+		if until.IsZero() || !j.hasLevel6() || d > maxDuration || until.Unix() <= 0 {
 			w.Seconds = min(max(d, 0), maxDuration).Seconds()
 		} else {
 			w.Until = timestamppb.New(until)
@@ -97,8 +97,8 @@ func (j *Journal) warnOfOlderReceive(mailbox, name string) {
 	older := ""
 	j.mu.Lock()
 	for k, s := range j.slots {
-		if e := s.entry(); !j.warned && k.kind == pb.JournalEntry_signal && pending(e) && cmp.Or(e.GetMailbox(), k.name) == mailbox {
-			older, j.warned = k.name, true
+		if e := s.entry(); !j.warnedOfOlderReceive && k.kind == pb.JournalEntry_signal && pending(e) && cmp.Or(e.GetMailbox(), k.name) == mailbox {
+			older, j.warnedOfOlderReceive = k.name, true
 		}
 	}
 	j.mu.Unlock()
@@ -117,8 +117,8 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	if err := s.journal.cancellationAt(handles); err != nil {
 		return nil, err
 	}
-	steps, others := s.journal.split(handles)
-	if err := s.complete(ctx, steps); err != nil {
+	steps, others := s.journal.splitHandles(handles)
+	if err := s.runCandidates(ctx, steps); err != nil {
 		return nil, err
 	}
 	slots := make([]*slot, len(others))
@@ -183,7 +183,7 @@ func (s *scope) awaitTurn(ctx context.Context, e *pb.JournalEntry) error {
 	if err := s.awaitReaction(ctx); err != nil || ctx.Err() == nil {
 		return err
 	}
-	return s.journal.interrupted(interruption(ctx))
+	return s.journal.noteInterruption(interruption(ctx))
 }
 
 // cancellationAt returns an error if a graceful cancellation was delivered to one of the handles.

@@ -21,13 +21,20 @@ import (
 // Each call of a step, wait or checkpoint is an operation in a scope, which it finds in its
 // context. The handler has the root scope, and each concurrent branch has one below it. An
 // operation starts with enter or enterLive and ends with leave. None can start once its scope or an
-// ancestor is suspended, or the attempt has ended.
+// ancestor is suspended, or the attempt has ended. A handler that calls Parallel with two branches,
+// one of which is running a step, has these scopes:
+//
+//	root (the handler)
+//	  +- branch 1
+//	  +- branch 2
+//	the step's function, whose scope has no parent and refuses all operations
 //
 // The package uses these terms:
 //   - A slot holds what the attempt knows about one name, including its entry (slot.go).
 //   - The handler reaches an entry when it makes the call that has the entry's name.
 //   - A failure is delivered when it is returned to the handler. It is open while a retry of the
 //     task could undo it, and it stands once a replay must return it too (failure.go).
+//   - A save of a checkpoint is held while it is only in memory (checkpoint.go).
 //   - A wait is parked while it blocks its goroutine, before it suspends its scope (suspension.go).
 //   - Run and Step are the two forms of a step in package steps. The handler sees only the final
 //     failure of Run, but can see every error of the deprecated Step.
@@ -123,7 +130,7 @@ type Journal struct {
 	ctx      context.Context
 	deadline time.Time // when the attempt times out; zero if never
 	root     scope
-	loading  sync.Once
+	loadOnce sync.Once
 
 	restarted   atomic.Bool // a checkpoint has restarted the count of attempts
 	progressed  atomic.Bool // the attempt has recorded a result or a child; see IsLastAttempt
@@ -133,12 +140,12 @@ type Journal struct {
 	// write. It is 0 before the first report, and is written under mu.
 	attemptsLeft atomic.Uint32
 
-	// settling is held while failures are written or confirmed, so that no operation starts before
+	// settleMu is held while failures are written or confirmed, so that no operation starts before
 	// they are durable.
-	settling longlock.Mutex
+	settleMu longlock.Mutex
 
-	// patching is held while Patched decides its result, so that concurrent calls get one answer.
-	patching longlock.Mutex
+	// patchMu is held while Patched decides its result, so that concurrent calls get one answer.
+	patchMu longlock.Mutex
 
 	mu         sync.Mutex // guards what follows, and all scopes and slots
 	slots      map[key]*slot
@@ -150,25 +157,25 @@ type Journal struct {
 	running    map[*stepCall]bool // the steps whose functions are running or about to
 	waits      map[*wait]bool     // the waits that are parked, or have suspended their scopes
 
-	// expected has the entries that are being written, and that the writer will then wait for. A
-	// graceful cancellation identifies waits by entry number, which these entries do not have yet, so
-	// they delay its delivery.
-	expected map[key]bool
+	// expectedWaits has the entries that are being written, and that the writer will then wait for.
+	// A graceful cancellation identifies waits by entry number, which these entries do not have
+	// yet, so they delay its delivery.
+	expectedWaits map[key]bool
 
-	held    []*Checkpoint // checkpoints whose latest save may be only in memory
-	working bool          // the attempt has started something that is not a replay
+	heldCheckpoints []*Checkpoint // checkpoints whose latest save may be only in memory
+	startedNewWork  bool          // the attempt has started something that is not a replay
 
-	// horizon is the highest entry number of a stored checkpoint that the handler has read. The
-	// handler continues from that value, so it may skip the entries before it.
-	horizon uint32
+	// checkpointHorizon is the highest entry number of a stored checkpoint that the handler has
+	// read. The handler continues from that value, so it may skip the entries before it.
+	checkpointHorizon uint32
 
-	missed   []string   // the first recorded steps that the handler did not reach
-	snoozed  []string   // the steps whose last calls returned a snooze, which is not recorded
-	open     []*failure // the delivered failures that a retry could still undo
-	standing []*failure // the delivered failures that a replay must return too
+	missed           []string   // the first recorded steps that the handler did not reach
+	snoozedSteps     []string   // the steps whose last calls returned a snooze, which is not recorded
+	openFailures     []*failure // the delivered failures that a retry could still undo
+	standingFailures []*failure // the delivered failures that a replay must return too
 
-	streamed uint32 // the number of runs of steps that have opened a stream
-	recorded bool   // the attempt has written an entry that did not exist yet
+	streamedRuns  uint32 // the number of runs of steps that have opened a stream
+	wroteNewEntry bool   // the attempt has written an entry that did not exist yet
 
 	// pause is positive if the task must start no further step, because the servers' memory or one
 	// of its quotas is nearly full. The task is then snoozed for this long instead of starting one.
@@ -179,19 +186,19 @@ type Journal struct {
 	// flow of messages cannot keep one attempt running. noteDelay sets it.
 	continuesUntil time.Time
 
-	cancelRequested bool // a graceful cancellation waits to be delivered
-	cancelDelivered bool
-	warned          bool // Warner.WarnOfOlderReceive has been called
-	shields         int  // calls of Shield in progress
-	shieldSuspended bool // a Shield has returned only because its scope is suspended
+	cancelRequested      bool // a graceful cancellation waits to be delivered
+	cancelDelivered      bool
+	warnedOfOlderReceive bool // Warner.WarnOfOlderReceive has been called
+	activeShields        int  // calls of Shield in progress
+	shieldSuspended      bool // a Shield has returned only because its scope is suspended
 
 	// After either kind of failure, the handler may be compensating.
 	sawStepFailure  bool // the handler has received a failure of Step
 	sawOtherFailure bool // the handler has received a failed child or a timeout
 
-	active     int           // operations in progress
+	activeOps  int           // operations in progress
 	changed    chan struct{} // closed by notify; nil until changes is called
-	broken     error         // ends the attempt, whatever the handler returns
+	fatalErr   error         // ends the attempt, whatever the handler returns
 	finished   bool
 	panicStack []byte // where a panic began that was passed on to the handler's goroutine
 }
@@ -210,15 +217,15 @@ type scope struct {
 	stream   io.WriteCloser // of the step's function, once it has asked for it
 	returned bool           // the step's function has returned or was abandoned
 
-	active  int     // operations in progress, including the parked waits
-	started int     // operations so far
-	parked  []*wait // waits that let the scope's other goroutines continue
-	waits   []wait  // what the scope is suspended for; empty unless it is suspended
-	forked  bool    // a goroutine other than owner started one of waits
-	resumed bool    // the branch has continued after a wait
-	worked  bool    // the branch has started new work
+	activeOps      int     // operations in progress, including the parked waits
+	startedOps     int     // operations so far
+	parked         []*wait // waits that let the scope's other goroutines continue
+	waits          []wait  // what the scope is suspended for; empty unless it is suspended
+	forked         bool    // a goroutine other than owner started one of waits
+	resumed        bool    // the branch has continued after a wait
+	startedNewWork bool    // the branch has started new work
 
-	polled time.Time // when the servers were last polled for the signals of parked waits
+	lastSignalPoll time.Time // when the servers were last polled for the signals of parked waits
 }
 
 // scopeKey is the context key of the current scope.
@@ -230,7 +237,7 @@ func (j *Journal) Start(ctx context.Context, attempt Attempt) context.Context {
 	j.ctx = ctx
 	j.root.journal = j
 	j.root.owner = attempt.Goroutine
-	j.pause = duration(attempt.Task.GetPauseSeconds())
+	j.pause = durationOf(attempt.Task.GetPauseSeconds())
 
 	if attempt.Task.GetCancelRequested() {
 		j.RequestCancellation()
@@ -256,20 +263,22 @@ func (j *Journal) Task() *pb.LeasedTask { return j.attempt.Task }
 func (j *Journal) StepAsRun() bool { return j != nil && j.attempt.StepAsRun }
 
 // timeout returns the task's timeout for one attempt, or 0 if it has none.
-func (j *Journal) timeout() time.Duration { return duration(j.attempt.Task.GetTimeoutSeconds()) }
+func (j *Journal) timeout() time.Duration { return durationOf(j.attempt.Task.GetTimeoutSeconds()) }
 
-// duration converts the API's seconds.
-func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+// durationOf converts the API's seconds.
+func durationOf(seconds float64) time.Duration {
+	return time.Duration(seconds * float64(time.Second))
+}
 
-// level6 reports whether the servers know provisional failures, races and mailboxes.
-func (j *Journal) level6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
+// hasLevel6 reports whether the servers know provisional failures, races and mailboxes.
+func (j *Journal) hasLevel6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
 
-// level7 reports whether the servers know the failures of Run, and interrupt running steps.
-func (j *Journal) level7() bool { return j.attempt.Task.GetFeatureLevel() >= 7 }
+// hasLevel7 reports whether the servers know the failures of Run, and interrupt running steps.
+func (j *Journal) hasLevel7() bool { return j.attempt.Task.GetFeatureLevel() >= 7 }
 
-// patience returns how long an operation may wait for other branches: at most limit,
+// limitPatience returns how long an operation may wait for other branches: at most limit,
 // Attempt.Patience and a third of the time until the attempt times out.
-func (j *Journal) patience(limit time.Duration) time.Duration {
+func (j *Journal) limitPatience(limit time.Duration) time.Duration {
 	if j.attempt.Patience > 0 {
 		limit = min(limit, j.attempt.Patience)
 	}
@@ -279,9 +288,8 @@ func (j *Journal) patience(limit time.Duration) time.Duration {
 	return limit
 }
 
-// startOperation starts an operation, which the caller must end with leave. unsettled reports
-// whether there are open failures.
-func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
+// startOperation starts an operation, which the caller must end with leave.
+func startOperation(ctx context.Context) (_ *scope, hasOpenFailures bool, _ error) {
 	current, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
 		return nil, false, errNoTask
@@ -292,17 +300,17 @@ func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 			"steps cannot be nested: move this call out of the function of step %q", current.step))
 	}
 
-	j.loading.Do(j.load)
+	j.loadOnce.Do(j.load)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := current.refusal(); err != nil {
 		return nil, false, err
 	}
 
-	j.active++
-	current.active++
-	current.started++
-	return current, len(j.open) > 0, nil
+	j.activeOps++
+	current.activeOps++
+	current.startedOps++
+	return current, len(j.openFailures) > 0, nil
 }
 
 // enter is startOperation for an operation that may be the handler's reaction to a failure of Step.
@@ -310,15 +318,15 @@ func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 // key of the step that is being called, or the zero key. That step's own failure is not recorded,
 // because the call tries the step again.
 func enter(ctx context.Context, retried key) (*scope, error) {
-	current, unsettled, err := startOperation(ctx)
-	if !unsettled {
+	current, hasOpenFailures, err := startOperation(ctx)
+	if !hasOpenFailures {
 		return current, err
 	}
 
 	// If the scope's own goroutine or script makes this call, it has continued after the failures
 	// that it received, so settle makes those failures stand.
 	var owner *scope
-	if patienceOf(ctx) != nil || current.isOwner(ctx) {
+	if isScriptCommand(ctx) || current.isOwner(ctx) {
 		owner = current
 	}
 	if err := current.journal.settle(owner, retried); err != nil {
@@ -334,24 +342,25 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 func enterLive(ctx context.Context, retried key) (*scope, error) {
 	if ctx.Err() != nil {
 		if j := From(ctx); j == nil || j.ctx.Err() != nil {
-			return nil, j.interrupted(interruption(ctx))
+			return nil, j.noteInterruption(interruption(ctx))
 		}
 	}
 	return enter(ctx, retried)
 }
 
-// interrupted returns err, the error of an operation whose context is done. If the attempt itself
-// was cancelled, interrupted also makes the attempt end with err. A handler that logs errors and
-// continues would otherwise skip its remaining steps at a shutdown, and complete. j may be nil.
-func (j *Journal) interrupted(err error) error {
+// noteInterruption returns err, the error of an operation whose context is done. If the attempt
+// itself was cancelled, noteInterruption also makes the attempt end with err. A handler that logs
+// errors and continues would otherwise skip its remaining steps at a shutdown, and complete. j may
+// be nil.
+func (j *Journal) noteInterruption(err error) error {
 	if j == nil || j.ctx.Err() == nil {
 		return err
 	}
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.broken == nil && !j.finished && len(j.root.waits) == 0 {
-		j.broken = err
+	if j.fatalErr == nil && !j.finished && !j.root.isSuspended() {
+		j.fatalErr = err
 	}
 	return err
 }
@@ -359,19 +368,22 @@ func (j *Journal) interrupted(err error) error {
 // refusal returns the reason why the scope cannot start an operation, or nil. The caller holds mu.
 func (s *scope) refusal() error {
 	switch j := s.journal; {
-	case j.broken != nil:
-		return j.broken
+	case j.fatalErr != nil:
+		return j.fatalErr
 	case j.finished:
 		return errFinished
 	}
 
 	for ; s != nil; s = s.parent {
-		if len(s.waits) > 0 {
+		if s.isSuspended() {
 			return ErrSuspended
 		}
 	}
 	return nil
 }
+
+// isSuspended reports whether the scope itself is suspended. The caller holds mu.
+func (s *scope) isSuspended() bool { return len(s.waits) > 0 }
 
 // leave ends an operation.
 func (s *scope) leave() {
@@ -379,8 +391,8 @@ func (s *scope) leave() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	j.active--
-	s.active--
+	j.activeOps--
+	s.activeOps--
 	j.turns.returned = true
 	j.notify()
 }
@@ -407,8 +419,8 @@ func (j *Journal) notify() {
 func (j *Journal) fail(err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.broken == nil {
-		j.broken = err
+	if j.fatalErr == nil {
+		j.fatalErr = err
 	}
 	j.notify()
 	return err
@@ -426,7 +438,7 @@ func Fail(ctx context.Context, err error) error {
 // a snooze, so that the task waits until all servers have been upgraded. what is the entry that
 // needs the level.
 func (j *Journal) requireLevel6(what key) error {
-	if j.level6() {
+	if j.hasLevel6() {
 		return nil
 	}
 	reason := fmt.Sprintf("%s waits for feature level 6: upgrade all servers", what)

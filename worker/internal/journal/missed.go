@@ -43,6 +43,6 @@ func (j *Journal) reportUnused() {
 	if page := j.attempt.Task.GetJournal(); j.Delegated.Load() || len(page.GetEntries()) == 0 && !page.GetMore() {
 		return
 	}
-	j.keepOutcome(func() { j.loading.Do(j.load) })
+	j.keepOutcome(func() { j.loadOnce.Do(j.load) })
 	j.reportMissed()
 }

@@ -82,12 +82,12 @@ func (s *scope) end(err error) error {
 	j := s.journal
 	var open *failure
 	if err != nil {
-		open = j.escaped(&j.open, err)
+		open = j.escaped(&j.openFailures, err)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s.group.running--
-	if err != nil && !s.worked && (open == nil || open.ofStep()) { // no work has followed an open timeout or failure of a child
+	if err != nil && !s.startedNewWork && (open == nil || open.ofStep()) { // no work has followed an open timeout or failure of a child
 		s.group.replayed = true
 	}
 	j.notify()
@@ -110,5 +110,5 @@ func (s *scope) join(ctx context.Context, branches []scope, err error) error {
 	if err := j.settle(nil, key{}); err != nil {
 		return err
 	}
-	return s.suspend(ctx, combine(waits))
+	return s.suspend(ctx, combineWaits(waits))
 }

@@ -29,15 +29,15 @@ func Patched(ctx context.Context, name string) (bool, error) {
 		return false, j.fail(permanentf("patch name %.300q: want 1 to %d bytes of UTF-8 without control characters",
 			name, maxNameBytes-len(patchSuffix)))
 	}
-	j.patching.Lock()
-	defer j.patching.Unlock()
+	j.patchMu.Lock()
+	defer j.patchMu.Unlock()
 	j.mu.Lock()
 	marker := j.slotOf(k)
 	j.reach(marker)
 	j.mu.Unlock()
 	if marker.entry() == nil {
 		if ctx.Err() != nil {
-			return false, j.interrupted(interruption(ctx))
+			return false, j.noteInterruption(interruption(ctx))
 		}
 		w, err := j.valueWrite(k, strconv.AppendBool(nil, j.hasReachedAll()))
 		if err == nil {

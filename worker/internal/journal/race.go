@@ -26,7 +26,7 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	defer s.leave()
 	j, k := s.journal, key{pb.JournalEntry_step, name}
 	hasSteps := slices.ContainsFunc(handles, func(h Handle) bool { return h.step != nil })
-	if j.level6() && j.lookup(k) == nil && !hasSteps {
+	if j.hasLevel6() && j.lookup(k) == nil && !hasSteps {
 		k.kind = pb.JournalEntry_race
 	}
 	start := s.raceSteps

@@ -23,7 +23,7 @@ type stepRace struct {
 // raceSteps runs the steps among handles, and records which handle ends first.
 func (s *scope) raceSteps(ctx context.Context, k key, handles []Handle, keep bool) error {
 	j, r := s.journal, &stepRace{scope: s, key: k, keep: keep}
-	r.steps, r.others = j.split(handles)
+	r.steps, r.others = j.splitHandles(handles)
 	if err := r.run(ctx, handles); err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (r *stepRace) run(ctx context.Context, handles []Handle) error {
 	if len(r.steps) == 0 && !r.othersHaveEnded() && !pending(r.inner.entry()) {
 		return j.noCandidates(r.name, handles)
 	}
-	err := r.drive(ctx, r.steps, r.inner, firstDeadline(r.others), func() bool {
+	err := r.driveCandidates(ctx, r.steps, r.inner, firstDeadline(r.others), func() bool {
 		return r.othersHaveEnded() || slices.ContainsFunc(r.steps, func(c *candidate) bool { return c.result != nil || c.hasEnded() })
 	})
 	if !r.keep && !Pauses(err) {

@@ -67,11 +67,11 @@ func (j *Journal) unreached(failure *pb.JournalEntry) (later []*slot, saved bool
 
 // replayWait returns how long the replay may take to get from a failure to an entry. next may be nil.
 func (j *Journal) replayWait(failure *pb.JournalEntry, d detail, next *slot) time.Duration {
-	gap := min(duration(d.Elapsed), maxReplayWait) // a failed step is replayed at once, but the other branches are not faster
+	gap := min(durationOf(d.Elapsed), maxReplayWait) // a failed step is replayed at once, but the other branches are not faster
 	if next != nil {
 		gap += min(max(next.entry().GetStartedAt().AsTime().Sub(failure.GetFinishedAt().AsTime()), -gap), maxReplayWait)
 	}
-	return j.patience(min(minReplayWait+2*gap, maxReplayWait))
+	return j.limitPatience(min(minReplayWait+2*gap, maxReplayWait))
 }
 
 // replayWatch is a wait for the handler to reach entries.
@@ -93,7 +93,7 @@ func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 			w.later = w.later[1:]
 		}
 		progressed := progress != j.replay.progress || expired && w.extend != nil && w.extend()
-		over := len(w.later) == 0 || j.broken != nil || j.finished || expired && !progressed || w.stop != nil && w.stop()
+		over := len(w.later) == 0 || j.fatalErr != nil || j.finished || expired && !progressed || w.stop != nil && w.stop()
 		changes := j.changes()
 		progress, expired = j.replay.progress, false
 		j.mu.Unlock()
@@ -116,7 +116,7 @@ func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 func (s *scope) mayContinue() error {
 	j := s.journal
 	if j.ctx.Err() != nil {
-		return j.interrupted(interruption(j.ctx))
+		return j.noteInterruption(interruption(j.ctx))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -180,7 +180,7 @@ func (s *scope) awaitReaction(ctx context.Context) error {
 	j.mu.Lock()
 	passed, hasFailures := j.replay.passed, j.replay.barrier != nil || !j.replay.passed.IsZero()
 	j.mu.Unlock()
-	left := j.patience(goroutineGrace) - time.Since(passed)
+	left := j.limitPatience(goroutineGrace) - time.Since(passed)
 	cancellable := left > 0 && ctx.Done() != nil && ctx.Done() != j.ctx.Done() && CurrentGoroutine() != j.root.owner
 	if hasFailures && (cancellable || s.group != nil) && s.isStopped(ctx, left, cancellable) {
 		return ErrSuspended
@@ -188,7 +188,7 @@ func (s *scope) awaitReaction(ctx context.Context) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for branch := s; branch.group != nil && ctx.Err() == nil; branch = branch.parent {
-		branch.worked = true
+		branch.startedNewWork = true
 	}
 	return nil
 }

@@ -24,7 +24,13 @@ import (
 // and servers do not set that field, and recognize the sleep only by its name.
 //
 // The write that records the step's value or final failure removes the sleep, so a failed step
-// without a backoff has failed for good. All SDKs use this form.
+// without a backoff has failed for good. All SDKs use this form. For a step with three attempts:
+//
+//	after             the step's entry    the backoff
+//	attempt 1 fails   failed, attempt 1   pending
+//	the delay passes  failed, attempt 1   done
+//	attempt 2 fails   failed, attempt 2   pending (a new sleep)
+//	attempt 3 ends    done or failed      removed
 
 // attemptPrefix starts the recorded error message below levelAttempts, where an entry has no field
 // for the number of the attempt.
@@ -60,9 +66,9 @@ func (j *Journal) backoffOf(step string) *slot {
 	return sleep
 }
 
-// backoff returns the sleep before the step's next attempt, or nil. It also marks the sleep as
+// reachBackoff returns the sleep before the step's next attempt, or nil. It also marks the sleep as
 // reached by the replay, because the handler has called its step.
-func (c *stepCall) backoff() *slot {
+func (c *stepCall) reachBackoff() *slot {
 	if c.Policy == nil {
 		return nil
 	}
@@ -89,7 +95,7 @@ var errRetryDue = errors.New("the step runs again")
 // not for a script's step, whose command has already consumed its input.
 func (c *stepCall) awaitRetry(backoff *slot) error {
 	var due time.Time
-	if c.Run && patienceOf(c.ctx) == nil {
+	if c.Run && !isScriptCommand(c.ctx) {
 		due = deadlineOf(backoff)
 	}
 	if err := c.waitFor(c.ctx, due, backoff); err != nil {
@@ -103,7 +109,7 @@ func (c *stepCall) awaitRetry(backoff *slot) error {
 // returns 0 if there is no backoff sleep, or if the sleep was written but the step's entry was
 // lost.
 func (c *stepCall) failedAttempts() int {
-	if c.backoff() == nil {
+	if c.reachBackoff() == nil {
 		return 0
 	}
 
@@ -149,7 +155,7 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 		Name:    stepKey.name,
 		Error:   run.message,
 		Seconds: run.took.Seconds(),
-		Run:     c.Run && j.level7(),
+		Run:     c.Run && j.hasLevel7(),
 	}
 	if j.attempt.Task.GetFeatureLevel() >= levelAttempts {
 		failure.Attempt = uint32(attempt)
@@ -163,7 +169,7 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 		return err
 	}
 
-	return cmp.Or(c.awaitRetry(c.backoff()), errRetryDue)
+	return cmp.Or(c.awaitRetry(c.reachBackoff()), errRetryDue)
 }
 
 // giveUp records the final failure of a step, and returns the error for the handler. late means
@@ -186,7 +192,7 @@ func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := j.write(write, c.slot, c.backoff()); err != nil {
+	if _, err := j.write(write, c.slot, c.reachBackoff()); err != nil {
 		return err
 	}
 
@@ -206,7 +212,7 @@ func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	if err != nil {
 		return err
 	}
-	return c.deliverRun(entry, detail)
+	return c.deliverRunFailure(entry, detail)
 }
 
 // plainFailure is all that the handler learns about the final failure of Run, besides its message.
@@ -235,7 +241,8 @@ func plainFailureOf(err error) (plain *plainFailure) {
 	// The type is the first exported one in the error's chain.
 	for cause := err; cause != nil && plain.Type == ""; cause = errors.Unwrap(cause) {
 		causeType := reflect.Indirect(reflect.ValueOf(cause)).Type()
-		if strings.IndexFunc(causeType.Name(), unicode.IsUpper) == 0 {
+		isExported := strings.IndexFunc(causeType.Name(), unicode.IsUpper) == 0
+		if isExported {
 			plain.Type = causeType.String()
 		}
 	}
@@ -260,8 +267,8 @@ func (f *plainFailure) shrink() {
 	f.Details = nil
 }
 
-// deliverRun returns the error for the recorded failure of Run.
-func (c *stepCall) deliverRun(entry *pb.JournalEntry, detail detail) error {
+// deliverRunFailure returns the error for the recorded failure of Run.
+func (c *stepCall) deliverRunFailure(entry *pb.JournalEntry, detail detail) error {
 	plain := cmp.Or(detail.Failure, &plainFailure{Type: detail.Type})
 	failed := &StepFailedError{
 		Name:    entry.GetName(),

@@ -15,8 +15,8 @@ func (s *scope) pollSignals(w *wait) bool {
 	j, now := s.journal, time.Now()
 	j.mu.Lock()
 	var slots []*slot
-	if now.Sub(s.polled) >= maxPoll { // every parked wait calls this, but only one per interval collects the slots
-		s.polled = now
+	if now.Sub(s.lastSignalPoll) >= maxPollInterval { // every parked wait calls this, but only one per interval collects the slots
+		s.lastSignalPoll = now
 		slots = s.pollableSlots()
 	}
 	j.mu.Unlock()

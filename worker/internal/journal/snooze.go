@@ -9,9 +9,9 @@ import (
 func (j *Journal) setSnoozed(step string, snoozed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.snoozed = slices.DeleteFunc(j.snoozed, func(name string) bool { return name == step })
+	j.snoozedSteps = slices.DeleteFunc(j.snoozedSteps, func(name string) bool { return name == step })
 	if snoozed {
-		j.snoozed = append(j.snoozed, step)
+		j.snoozedSteps = append(j.snoozedSteps, step)
 	}
 }
 
@@ -19,7 +19,7 @@ func (j *Journal) setSnoozed(step string, snoozed bool) {
 // runs that step again, although the handler may have done its work in another way.
 func (j *Journal) reportCaughtSnooze(err error) {
 	j.mu.Lock()
-	steps := slices.Clone(j.snoozed)
+	steps := slices.Clone(j.snoozedSteps)
 	j.mu.Unlock()
 	if len(steps) == 0 || j.attempt.Warner == nil {
 		return

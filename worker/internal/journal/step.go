@@ -14,7 +14,7 @@ import (
 // A step runs a function and records its value, so that a replay returns the value without running
 // the function again. If the journal already has the step's value or failure, Step returns that.
 // Otherwise stepCall.run makes an attempt: stepCall.admit decides whether the function may start,
-// and stepCall.failed decides what an error of the function means for the handler.
+// and stepCall.handleError decides what an error of the function means for the handler.
 //
 // Before a concurrent branch receives a result, takeTurn lets the other branches receive the
 // results that ended earlier, so that the first run and a replay see them in the same order.
@@ -32,7 +32,9 @@ type Options struct {
 	MaxAttempts int           // the limit that Policy applies
 	Timeout     time.Duration // for one run of the function; 0 is unlimited
 	KeyName     *string       // replaces the step's name in its idempotency key
-	Invalid     error         // what is wrong with the options; it matters only if the step has to run
+
+	// Invalid is what is wrong with the options. It matters only if the step has to run.
+	Invalid error
 }
 
 // stepCall is one call of Step.
@@ -91,7 +93,7 @@ func Step(ctx context.Context, name string, options Options, fn Func) ([]byte, e
 func (c *stepCall) replayFailure() error {
 	j := c.journal
 	entry := c.slot.entry()
-	backoff := c.backoff()
+	backoff := c.reachBackoff()
 
 	switch {
 	case entry.GetInterrupted() || backoff.entry().GetInterrupted():
@@ -116,7 +118,7 @@ func (c *stepCall) replayFailure() error {
 		return c.replayStep(entry, detail)
 	}
 	c.awaitFailure(entry, detail)
-	return c.deliverRun(entry, detail)
+	return c.deliverRunFailure(entry, detail)
 }
 
 // awaitFailure returns when a replay may deliver a recorded failure. If the handler had cancelled
@@ -140,7 +142,7 @@ func (c *stepCall) reopen() error {
 }
 
 // admit returns nil if the step's function may start with the given context.
-func (c *stepCall) admit(inner context.Context) error {
+func (c *stepCall) admit(fnCtx context.Context) error {
 	j := c.journal
 	stepKey := c.slot.key
 	switch limit := maxNameBytes - len(protocol.RetrySuffix); {
@@ -149,22 +151,23 @@ func (c *stepCall) admit(inner context.Context) error {
 	case c.KeyName != nil && !validName(*c.KeyName):
 		return j.fail(invalidName("key", *c.KeyName))
 	case c.Policy != nil && len(stepKey.name) > limit:
-		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes", stepKey, limit))
+		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes",
+			stepKey, limit))
 	}
 
-	isNew := c.backoff() == nil // a retry is not new work
+	isNew := c.reachBackoff() == nil // a retry is not new work
 	if err := c.beforeWork(c.ctx, isNew); err != nil {
 		return err
 	}
 
 	j.mu.Lock()
 	pause := j.pause
-	cancelled := j.cancelRequested && j.shields == 0
-	recorded := j.recorded
+	cancelled := j.cancelRequested && j.activeShields == 0 // Shield defers a cancellation
+	hasRecorded := j.wroteNewEntry
 	j.mu.Unlock()
 
 	// A graceful cancellation is delivered before the function starts.
-	stopped := isStopped(inner)
+	stopped := isStopped(fnCtx)
 	if cancelled || stopped {
 		if err := c.interrupt(stopped); err != nil {
 			return err
@@ -180,7 +183,8 @@ func (c *stepCall) admit(inner context.Context) error {
 	// than half of the timeout is left, the task suspends and resumes at once, and the step starts
 	// with a whole timeout. This requires that the attempt has recorded something, or a handler that
 	// is slow to reach the step would suspend here forever.
-	if recorded && j.limitOf(c.Options).ofTask && time.Until(j.deadline) < j.timeout()/2 {
+	mayYield := hasRecorded && j.limitOf(c.Options).ofTask
+	if mayYield && time.Until(j.deadline) < j.timeout()/2 {
 		return c.suspend(c.ctx, yield)
 	}
 	return nil
@@ -195,14 +199,14 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	// The function gets a scope of its own, in which startOperation refuses nested steps. Its context
 	// is detached, so that another goroutine's suspension does not cancel it, and the step is
 	// registered as running, so that a graceful cancellation can stop it.
-	own := &scope{journal: j, step: name, try: c.try()}
-	defer own.endStream()
-	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, own))
+	fnScope := &scope{journal: j, step: name, try: c.try()}
+	defer fnScope.endStream()
+	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, fnScope))
 	defer release()
-	inner := c.startRunning(detached)
+	fnCtx := c.startRunning(detached)
 	defer c.endRunning()
 
-	if err := c.admit(inner); err != nil {
+	if err := c.admit(fnCtx); err != nil {
 		j.release(c.slot)
 		return nil, err
 	}
@@ -211,15 +215,16 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	limit := j.limitOf(c.Options)
 	begin := c.markBegun()
 	fn = c.abandonable(intercepted(c.ctx, name, fn))
-	value, timedOut, err := j.call(inner, limit, fn)
+	value, timedOut, err := j.call(fnCtx, limit, fn)
 
 	// The function's stream and its time as a running step end before the outcome is recorded. The
 	// deferred calls cover a panic and a step that was not admitted.
-	own.endStream()
+	fnScope.endStream()
 	c.endRunning()
 
 	// A candidate that has lost its race records nothing.
-	if c.abandon != nil && wraps(err, errAbandoned) {
+	isCandidate := c.abandon != nil
+	if isCandidate && wraps(err, errAbandoned) {
 		return nil, err
 	}
 
@@ -234,13 +239,13 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	}
 
 	// A graceful cancellation has stopped the function, so the error is not a failure of the step.
-	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
+	if err != nil && isStopped(fnCtx) && j.ctx.Err() == nil {
 		return nil, cmp.Or(c.interrupt(true /* stopped */), err)
 	}
 	if err != nil {
-		cancelled := errors.Is(inner.Err(), context.Canceled)
+		cancelled := errors.Is(fnCtx.Err(), context.Canceled)
 		late := timedOut && limit.ofTask
-		return nil, c.failed(err, begin, cancelled, late)
+		return nil, c.handleError(err, begin, cancelled, late)
 	}
 
 	if err := c.record(value, begin); err != nil {
@@ -250,19 +255,19 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	return value, nil
 }
 
-// failed handles an error of the step's function, and returns the error for the handler, or
+// handleError handles an error of the step's function, and returns the error for the handler, or
 // errRetryDue. cancelled means that the function's context was cancelled. late means that the
 // function was stopped because the task's timeout is nearly used up.
-func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) error {
+func (c *stepCall) handleError(err error, begin time.Time, cancelled, late bool) error {
 	j := c.journal
 	j.mu.Lock()
-	broken := j.broken
+	broken := j.fatalErr
 	j.mu.Unlock()
 
 	switch {
 	case j.ctx.Err() != nil: // a shutdown or a lost lease is not a failure of the step
 		j.release(c.slot)
-		return j.interrupted(err)
+		return j.noteInterruption(err)
 	case broken != nil && wraps(err, broken): // for example, the function has called a step
 		return err
 	}
@@ -317,9 +322,9 @@ func (c *stepCall) deliver(failure *failure, final bool) error {
 
 	// The failure stays open while a retry could undo it.
 	if failure.unwritten != nil || c.slot.entry().GetProvisional() || c.slot.entry().GetReopened() {
-		j.open = append(j.open, failure)
+		j.openFailures = append(j.openFailures, failure)
 	} else {
-		j.standing = append(j.standing, failure)
+		j.standingFailures = append(j.standingFailures, failure)
 	}
 	return failure.err
 }
@@ -333,7 +338,7 @@ func Now(ctx context.Context, name string) (time.Time, error) {
 	}
 
 	// The slot is taken before the step, and keeps its entry even if another branch forgets the name.
-	j.loading.Do(j.load)
+	j.loadOnce.Do(j.load)
 	j.mu.Lock()
 	slot := j.slotOf(key{pb.JournalEntry_step, name})
 	j.mu.Unlock()

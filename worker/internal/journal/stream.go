@@ -34,8 +34,8 @@ func Stream(ctx context.Context) io.Writer {
 		return io.Discard
 	}
 	if s.stream == nil {
-		j.streamed++
-		s.stream = j.attempt.Streams.OpenStream(j.attempt.Task, StepRun{s.step, j.iterationOf(s.step), j.streamed})
+		j.streamedRuns++
+		s.stream = j.attempt.Streams.OpenStream(j.attempt.Task, StepRun{s.step, j.iterationOf(s.step), j.streamedRuns})
 	}
 	return struct{ io.Writer }{s.stream}
 }

@@ -21,14 +21,17 @@ import (
 // are waiting too or seem to be done, the scope is suspended with all its parked waits.
 // Journal.Suspension combines the waits of the root scope for the servers.
 //
+//	waitFor --> parked --+--> the entries become ready: waitFor returns nil
+//	                     +--> the other goroutines wait too, or stay idle: ErrSuspended
+//
 // The journal sees only operations, such as steps and waits. It cannot tell whether a goroutine
 // outside an operation is working or has ended, so it gives such goroutines a grace period. A
 // scope's owner is the goroutine that runs its handler or branch. To refresh a wait is to ask the
 // servers for the current state of its entries.
 
 const (
-	// parkPoll is how often a parked wait checks for work outside operations.
-	parkPoll = 20 * time.Millisecond
+	// parkPollInterval is how often a parked wait checks for work outside operations.
+	parkPollInterval = 20 * time.Millisecond
 	// refreshPause is the pause after a refresh that has not ended a wait. A refresh can come too
 	// early, because the servers' clock decides when a deadline has passed.
 	refreshPause = 100 * time.Millisecond
@@ -97,9 +100,12 @@ func patienceOf(ctx context.Context) Patience {
 	return patience
 }
 
+// isScriptCommand reports whether the caller is a command of a script, instead of a goroutine.
+func isScriptCommand(ctx context.Context) bool { return patienceOf(ctx) != nil }
+
 // isOwner reports whether the caller is the goroutine that runs the scope's handler or branch.
 func (s *scope) isOwner(ctx context.Context) bool {
-	return patienceOf(ctx) == nil && CurrentGoroutine() == s.owner
+	return !isScriptCommand(ctx) && CurrentGoroutine() == s.owner
 }
 
 // wait is a request to suspend until all of some entries are ready, or until the first of them is.
@@ -155,14 +161,18 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 // repeats the writes that created the entries, to which the servers respond with the existing
 // entries. It reports whether the wait is over.
 func (j *Journal) refresh(wait *wait) (ready bool) {
-	j.settling.Lock()
-	defer j.settling.Unlock()
+	j.settleMu.Lock()
+	defer j.settleMu.Unlock()
 
 	var writes []*pb.JournalWrite
 	j.mu.Lock()
 	for _, slot := range wait.slots {
 		entry := slot.entry()
-		if wait.due.IsZero() || j.slots[slot.key] != slot || !pending(entry) {
+		if wait.due.IsZero() {
+			continue
+		}
+		isCurrent := j.slots[slot.key] == slot
+		if !isCurrent || !pending(entry) {
 			continue
 		}
 		writes = append(writes, &pb.JournalWrite{
@@ -196,22 +206,22 @@ var yield = wait{numbers: []uint32{math.MaxUint32}}
 // The caller has entered an operation.
 func (s *scope) suspend(ctx context.Context, w wait) error {
 	j := s.journal
-	owner := s.isOwner(ctx)
-	w.forked = !owner
+	isOwner := s.isOwner(ctx)
+	w.forked = !isOwner
 
 	j.mu.Lock()
 	s.parked = append(s.parked, &w)
 	j.waits[&w] = true
-	w.inShield = j.shields > 0
+	w.inShield = j.activeShields > 0
 	for _, slot := range w.slots {
-		delete(j.expected, slot.key)
+		delete(j.expectedWaits, slot.key)
 	}
 	j.notify()
 	j.mu.Unlock()
 
 	// While it is parked, a branch of Parallel does not count as running.
 	s.atBarrier(1)
-	ready := s.park(ctx, &w, owner)
+	ready := s.park(ctx, &w, isOwner)
 	s.atBarrier(-1)
 
 	j.mu.Lock()
@@ -229,7 +239,7 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 		err = interruption(ctx)
 	case err == nil && !ready, errors.Is(err, ErrSuspended):
 		// The wait is not over, or this scope or an ancestor is already suspended.
-		s.unpark()
+		s.suspendParked()
 		return ErrSuspended
 	}
 
@@ -238,8 +248,8 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 	return err
 }
 
-// unpark suspends the scope with all its parked waits. The caller holds mu.
-func (s *scope) unpark() {
+// suspendParked suspends the scope with all its parked waits. The caller holds mu.
+func (s *scope) suspendParked() {
 	for _, w := range s.parked {
 		s.waits = append(s.waits, *w)
 		s.forked = s.forked || w.forked
@@ -249,53 +259,57 @@ func (s *scope) unpark() {
 }
 
 // park blocks while other goroutines of the scope are working. A wait that has a due time also
-// blocks while other branches of Parallel are working. owner means that the caller is the scope's
+// blocks while other branches of Parallel are working. isOwner means that the caller is the scope's
 // owner. park returns true if the wait has ended and the attempt may continue, and false if the
 // caller should stop waiting.
-func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
+func (s *scope) park(ctx context.Context, wait *wait, isOwner bool) bool {
 	j := s.journal
 	begin := time.Now()
 	patience := patienceOf(ctx)
-	shared := !owner && patience == nil // other goroutines are known to exist
+	hasOtherGoroutines := !isOwner && patience == nil
 	if patience == nil {
 		patience = func() time.Duration { return 0 }
 	}
 
 	idleSince := begin
-	started := -1 // s.started when it was last read
-	var refreshed time.Time
+	seenOperations := -1 // s.startedOps when it was last read
+	var lastRefresh time.Time
 	for ctx.Err() == nil {
 		stalled := countStalls(ctx)
 
 		// The scope is busy while it has an operation that is neither parked nor stalled behind a wait.
 		// The idle period starts over whenever the scope is busy or has started an operation.
 		j.mu.Lock()
-		busy := s.active > len(s.parked)+stalled
+		busy := s.activeOps > len(s.parked)+stalled
 		refused := s.refusal() != nil
 		changes := j.changes()
 		hasDeadline := !wait.due.IsZero()
-		besideSibling := hasDeadline && s.hasWorkingSibling()
-		due := hasDeadline && j.needsRefresh(wait, refreshed)
-		busy = busy || (besideSibling && len(j.running) > 0)
-		if busy || started != s.started {
+		siblingWorks := hasDeadline && s.hasWorkingSibling()
+		refreshDue := hasDeadline && j.needsRefresh(wait, lastRefresh)
+		busy = busy || (siblingWorks && len(j.running) > 0)
+		if busy || seenOperations != s.startedOps {
 			idleSince = time.Now()
-			started = s.started
+			seenOperations = s.startedOps
 		}
-		shared = shared || (owner && s.active > 1)
+		hasOtherGoroutines = hasOtherGoroutines || (isOwner && s.activeOps > 1)
 		j.mu.Unlock()
 
+		if refused {
+			return false
+		}
+
 		// The other goroutines may be waiting for the owner, so its delay is bounded.
-		if refused || (owner && !besideSibling && time.Since(begin) > j.patience(maxOwnerDelay)) {
+		if isOwner && !siblingWorks && time.Since(begin) > j.limitPatience(maxOwnerDelay) {
 			return false
 		}
 
 		// Work outside operations cannot be seen, so it gets a grace period after the last operation.
 		if !busy {
 			var grace time.Duration
-			if shared || besideSibling {
+			if hasOtherGoroutines || siblingWorks {
 				grace = goroutineGrace
 			}
-			delay := j.patience(max(grace, patience()))
+			delay := j.limitPatience(max(grace, patience()))
 			if time.Since(idleSince) >= delay {
 				return false
 			}
@@ -304,15 +318,15 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 
 		// Ask the servers whether the wait has ended: when it is due, and periodically for signals
 		// while the scope is idle.
-		if due {
-			refreshed = time.Now()
+		if refreshDue {
+			lastRefresh = time.Now()
 			ready := j.refresh(wait)
 			if ready {
 				return true
 			}
-			j.postpone(wait)
+			j.postponeDueTime(wait)
 		}
-		if !busy && time.Since(idleSince) >= maxPoll {
+		if !busy && time.Since(idleSince) >= maxPollInterval {
 			signalled := s.pollSignals(wait)
 			if signalled {
 				return j.signalsContinue()
@@ -322,7 +336,7 @@ func (s *scope) park(ctx context.Context, wait *wait, owner bool) bool {
 		select {
 		case <-changes:
 		case <-ctx.Done():
-		case <-time.After(parkPoll):
+		case <-time.After(parkPollInterval):
 		}
 	}
 	return false
@@ -339,10 +353,10 @@ func (j *Journal) needsRefresh(w *wait, refreshed time.Time) bool {
 	return time.Now().After(w.due) && time.Since(refreshed) > refreshPause
 }
 
-// postpone moves the due time of a wait that a refresh has not ended. Results that ended after a
-// parked wait's due time are withheld until the wait returns, because a replay returns the wait
-// first. Without the move, a failing refresh would withhold them indefinitely.
-func (j *Journal) postpone(w *wait) {
+// postponeDueTime moves the due time of a wait that a refresh has not ended. Results that ended
+// after a parked wait's due time are withheld until the wait returns, because a replay returns the
+// wait first. Without the move, a failing refresh would withhold them indefinitely.
+func (j *Journal) postponeDueTime(w *wait) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !w.due.IsZero() && !w.due.After(j.turns.now) {
@@ -355,11 +369,13 @@ func (j *Journal) postpone(w *wait) {
 // caller is parked, and holds mu.
 func (s *scope) hasWorkingSibling() bool {
 	// Parking has removed the caller from the running count of its innermost group, but its ancestors
-	// still count in each enclosing group. own is the caller's share of the count.
-	for own := 0; s.group != nil; s, own = s.parent, 1 {
-		if s.group.running > own {
+	// still count in each enclosing group. ownShare is the caller's share of the count.
+	ownShare := 0
+	for ; s.group != nil; s = s.parent {
+		if s.group.running > ownShare {
 			return true
 		}
+		ownShare = 1
 	}
 	return false
 }
@@ -370,16 +386,20 @@ func (j *Journal) Suspension() *pb.Suspension {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	wait := combine(j.root.waits)
+	wait := combineWaits(j.root.waits)
 	return &pb.Suspension{
 		Entries:  wait.numbers,
 		First:    wait.first,
-		Shielded: (wait.shielded || j.shields > 0) && j.level6(),
+		Shielded: (wait.shielded || j.activeShields > 0) && j.hasLevel6(),
 	}
 }
 
-// combine returns a wait that ends no later than the first of several.
-func combine(waits []wait) wait {
+// combineWaits returns a wait that ends no later than the first of several. For example:
+//
+//	all of entries 3 and 4  \
+//	                         > the first of entries 4, 6 and 7
+//	the first of 6 and 7    /
+func combineWaits(waits []wait) wait {
 	if len(waits) == 1 {
 		return wait{numbers: waits[0].numbers, first: waits[0].first, shielded: waits[0].shielded}
 	}

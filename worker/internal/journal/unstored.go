@@ -33,7 +33,7 @@ func (c *stepCall) record(value []byte, begin time.Time) error {
 	w, err := c.journal.valueWrite(c.slot.key, value)
 	if err == nil {
 		w.Seconds = time.Since(begin).Seconds()
-		_, err = c.journal.write(w, c.slot, c.backoff())
+		_, err = c.journal.write(w, c.slot, c.reachBackoff())
 	}
 	if IsPermanent(err) {
 		return c.unstored(err, begin)
@@ -49,7 +49,7 @@ func (c *stepCall) unstored(cause error, begin time.Time) error {
 		_, _ = j.write(&pb.JournalWrite{ // the task fails with cause even if this write does
 			Kind: c.slot.kind, Name: c.slot.name, Error: errorrecord.Message(cause.Error() + unstoredAdvice),
 			Seconds: time.Since(begin).Seconds(), Run: true, Reopen: pb.JournalWrite_always,
-		}, c.slot, c.backoff())
+		}, c.slot, c.reachBackoff())
 	}
 	return err
 }

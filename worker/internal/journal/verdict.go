@@ -39,7 +39,7 @@ func (j *Journal) Verdict(err error) Verdict {
 		return Verdict{Err: err}
 	}
 	j.mu.Lock()
-	broken := j.broken
+	broken := j.fatalErr
 	unused := j.slots == nil
 	cancelled := j.cancelDelivered
 	j.mu.Unlock()
@@ -54,9 +54,9 @@ func (j *Journal) Verdict(err error) Verdict {
 		return Verdict{Err: err}
 	case j.root.suspends(err):
 		return Verdict{Ending: Suspended}
-	case err == nil, j.escaped(&j.open, err) != nil:
+	case err == nil, j.escaped(&j.openFailures, err) != nil:
 		return Verdict{Err: err}
-	case cancelled && wraps(err, ErrTaskCancelled) && j.escaped(&j.standing, err) == nil:
+	case cancelled && wraps(err, ErrTaskCancelled) && j.escaped(&j.standingFailures, err) == nil:
 		return Verdict{Ending: Cancelled}
 	}
 	return Verdict{Err: j.explainStanding(err)}
@@ -68,14 +68,14 @@ func (s *scope) suspends(err error) (suspended bool) {
 	j := s.journal
 	j.mu.Lock()
 	if err == nil && len(s.parked) > 0 {
-		s.unpark()
+		s.suspendParked()
 	}
 	suspended, forked := len(s.waits) > 0, s.forked
 	j.mu.Unlock()
 	if !suspended || err == nil {
 		return suspended
 	}
-	if f := j.escaped(&j.open, err); f != nil && f.ofStep() {
+	if f := j.escaped(&j.openFailures, err); f != nil && f.ofStep() {
 		return false
 	}
 	defer func() { _ = recover() }() // the error's methods are the program's code
@@ -99,7 +99,7 @@ func (j *Journal) escaped(list *[]*failure, err error) *failure {
 
 // explainStanding makes err permanent if it is a failure that every retry would replay, and says how to repair the task.
 func (j *Journal) explainStanding(err error) error {
-	f := j.escaped(&j.standing, err)
+	f := j.escaped(&j.standingFailures, err)
 	if f == nil || !f.ofStep() || j.ctx.Err() != nil {
 		return err
 	}
@@ -115,14 +115,14 @@ func (j *Journal) explainStanding(err error) error {
 			next = e
 		}
 	}
-	if slices.ContainsFunc(j.open, (*failure).ofStep) || next == nil && IsPermanent(f.err) {
+	if slices.ContainsFunc(j.openFailures, (*failure).ofStep) || next == nil && IsPermanent(f.err) {
 		return err
 	}
 	work, flag := "other work", "--only-step"
 	if next != nil {
 		work = keyOf(next).String()
 	}
-	if !j.level6() {
+	if !j.hasLevel6() {
 		flag = "--from-step"
 	}
 	advice := fmt.Sprintf("%s is not retried, because %s followed its failure and stays in effect; enqueue a new task to start over, "+
@@ -147,7 +147,7 @@ func (j *Journal) Drain() { j.drain(j.ctx) }
 func (j *Journal) drain(ctx context.Context) {
 	for ctx.Err() == nil {
 		j.mu.Lock()
-		if j.active == 0 {
+		if j.activeOps == 0 {
 			j.mu.Unlock()
 			return
 		}
@@ -220,10 +220,10 @@ func (j *Journal) Finish(err error) {
 // holds even if the request fails.
 func (j *Journal) keepOutcome(request func()) {
 	j.mu.Lock()
-	broken := j.broken
+	broken := j.fatalErr
 	j.mu.Unlock()
 	request()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.broken = broken
+	j.fatalErr = broken
 }
