@@ -64,10 +64,10 @@ func (lt *leaseTable) cancelAll(cause error) int {
 func (lt *leaseTable) abandon() int {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	for _, l := range lt.sorted() {
+	for _, l := range lt.sortedLeases() {
 		if l.state == leaseRunning {
 			lt.stats.Released++
-			lt.settle(l, Outcome{Kind: Released})
+			lt.queueOutcome(l, Outcome{Kind: Released})
 		}
 	}
 	lt.wakeSender()

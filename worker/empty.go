@@ -74,7 +74,7 @@ func (lt *leaseTable) awaitIdle(ctx context.Context) bool {
 	defer wake()
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	lt.watched = true
+	lt.idleAwaited = true
 	for len(lt.leases)+lt.counts.busy > 0 && ctx.Err() == nil {
 		lt.change.Wait()
 	}

@@ -33,7 +33,7 @@ func fairKeyOf(t *rowlockv1.LeasedTask) fairKey { return fairKey{t.GetQueue(), t
 // and so cannot be leased again. The caller holds mu.
 func (lt *leaseTable) holdKey(l *lease) {
 	key := fairKeyOf(l.given)
-	lt.holding[key] = l
+	lt.pendingHolds[key] = l
 	for range lt.queue.len() {
 		next := lt.queue.pop()
 		if next.state != leaseQueued {
@@ -49,17 +49,17 @@ func (lt *leaseTable) holdKey(l *lease) {
 
 // isHeld reports whether an unacknowledged outcome holds the key of l. The caller holds mu.
 func (lt *leaseTable) isHeld(l *lease) bool {
-	return len(lt.holding) > 0 && lt.holding[fairKeyOf(l.given)] != nil
+	return len(lt.pendingHolds) > 0 && lt.pendingHolds[fairKeyOf(l.given)] != nil
 }
 
 func (lt *leaseTable) releaseHeld(l *lease) {
-	lt.count(Released)
+	lt.countOutcome(Released)
 	lt.releaseUnstarted(l)
 }
 
 // forgetHold is called when l leaves the table. From then on, the servers enforce its hold. The caller holds mu.
 func (lt *leaseTable) forgetHold(l *lease) {
-	if key := fairKeyOf(l.given); len(lt.holding) > 0 && lt.holding[key] == l {
-		delete(lt.holding, key)
+	if key := fairKeyOf(l.given); len(lt.pendingHolds) > 0 && lt.pendingHolds[key] == l {
+		delete(lt.pendingHolds, key)
 	}
 }

@@ -188,7 +188,7 @@ func TestLeaseTableInvariants(t *testing.T) {
 		var running []*lease
 		pick := func(tokens map[uint64]*lease) []uint64 {
 			var some []uint64
-			for _, l := range lt.sorted() {
+			for _, l := range lt.sortedLeases() {
 				if rapid.Bool().Draw(t, "pick") {
 					some = append(some, l.given.GetToken())
 				}
@@ -236,7 +236,7 @@ func TestLeaseTableInvariants(t *testing.T) {
 				for _, token := range pick(lt.leases) {
 					rs = append(rs, &rowlockv1.Refusal{Token: token, Status: &rowlockv1.Status{Code: 9}})
 				}
-				lt.refuse(rs)
+				lt.handleRefusals(rs)
 			},
 			"reattach": func(t *rapid.T) { lt.reattach(rapid.Bool().Draw(t, "fresh")) },
 			"expire":   func(*rapid.T) { lt.expire() },

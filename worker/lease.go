@@ -10,7 +10,12 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// leaseState is the stage of a lease in the worker.
+// leaseState is the stage of a lease in the worker. Methods of leaseTable move it along:
+//
+//	receive --> queued --take--> running --finish--> ended --acknowledge--> (removed)
+//
+// A queued lease that is released goes directly to leaseEnded. A queued or running lease that is
+// revoked or lost goes to leaseGone.
 type leaseState uint8
 
 const (
@@ -38,10 +43,11 @@ type lease struct {
 	startSent bool                    // the start has been reported to the servers
 	stopping  bool                    // the handler was asked to stop
 
-	// replaced limits the reaction to an outcome that the servers reject as invalid. The worker
-	// normally sends a permanent failure in its place, but not if replaced is set: either it has
-	// already done so, or the rejection may be meant for an earlier lease with the same token.
-	replaced bool
+	// mustNotReplace limits the reaction to an outcome that the servers reject as invalid. The
+	// worker normally sends a permanent failure in its place, but not if mustNotReplace is set:
+	// either it has already done so, or the rejection may be meant for an earlier lease with the
+	// same token.
+	mustNotReplace bool
 
 	// givenUp is set if the handler's context was cancelled because the session TTL passed without a
 	// response from the servers.
@@ -73,9 +79,9 @@ type lease struct {
 	outcome rowlockv1.Outcome // the outcome to send, once the lease has ended
 }
 
-// end converts a handler's outcome to the one that is sent to the servers. The caller holds the
-// table's mutex.
-func (l *lease) end(outcome Outcome) {
+// setOutcome converts a handler's outcome to the one that is sent to the servers. The caller holds
+// the table's mutex.
+func (l *lease) setOutcome(outcome Outcome) {
 	l.state = leaseEnded
 	l.outcome.TaskId = l.given.GetId()
 	l.outcome.Token = l.given.GetToken()
@@ -94,7 +100,9 @@ func (l *lease) end(outcome Outcome) {
 	case Completed: // the result has already been copied
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: outcome.Result}
 	case Snoozed:
-		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: outcome.Delay.Seconds()}
+		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{
+			SnoozedSeconds: outcome.Delay.Seconds(),
+		}
 		if outcome.HoldsKey && l.given.GetFeatureLevel() >= protocol.LevelHolds {
 			l.outcome.HoldKey = &rowlockv1.KeyHold{Reason: outcome.HoldReason}
 		}
@@ -111,9 +119,11 @@ func (l *lease) end(outcome Outcome) {
 	}
 }
 
-// canUndo reports whether the servers support the release of a lease as unstarted, which returns
-// the task to its queue as if it had not been leased.
-func (l *lease) canUndo() bool { return l.given.GetFeatureLevel() >= protocol.LevelUnstarted }
+// canReleaseUnstarted reports whether the servers support the release of a lease as unstarted,
+// which returns the task to its queue as if it had not been leased.
+func (l *lease) canReleaseUnstarted() bool {
+	return l.given.GetFeatureLevel() >= protocol.LevelUnstarted
+}
 
 // reportProgress stores the task's progress until it is sent.
 func (l *lease) reportProgress(percent int, message string) {
@@ -133,8 +143,9 @@ func (l *lease) reportProgress(percent int, message string) {
 	table.wakeSender()
 }
 
-// held describes the lease for the list in which the worker tells the servers which leases it has.
-func (l *lease) held() *rowlockv1.HeldLease {
+// toHeldLease describes the lease for the list in which the worker tells the servers which leases
+// it has.
+func (l *lease) toHeldLease() *rowlockv1.HeldLease {
 	return &rowlockv1.HeldLease{
 		TaskId:  l.given.GetId(),
 		Token:   l.given.GetToken(),

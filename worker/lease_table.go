@@ -17,8 +17,8 @@ import (
 
 // A lease passes through the table in this order: receive queues it, take gives it to a handler,
 // finish stores its outcome for sending, and acknowledge removes it. The servers can interrupt that
-// sequence: revoke ends a lease, stop asks its handler to return, and refuse handles a rejected
-// outcome.
+// sequence: revoke ends a lease, stop asks its handler to return, and handleRefusals handles a
+// rejected outcome.
 //
 // The link (link.go) is the worker's connection to the servers. The states of a lease are in
 // lease.go, and the data that waits to be sent is in outbox.go.
@@ -38,10 +38,11 @@ type leaseTable struct {
 
 	mu     sync.Mutex        // guards what follows, and the leases
 	leases map[uint64]*lease // by token
-	digest uint64            // sent in heartbeats, so that the servers can compare it with their leases
+	// digest is sent in heartbeats, so that the servers can compare it with their leases.
+	digest uint64
 
 	running        map[string]*lease // by task ID, until the handler returns
-	confirm        confirmations     // the starts that the leader must acknowledge before their handlers run
+	confirm        confirmations     // the starts that the leader must acknowledge first
 	startHandler   func()            // starts a handler goroutine; called with mu held
 	onTooManyStuck func()            // stops the worker; called with mu held
 
@@ -52,21 +53,21 @@ type leaseTable struct {
 	stats  Stats
 	pause  pause // set while the worker starts no tasks except probes
 
-	pace     pace        // measures the handlers, to decide how many tasks to prefetch
-	review   *time.Timer // fires when prefetched tasks may have waited too long
-	reviewAt time.Time   // when review fires; zero if no review is due
+	pace        pace        // measures the handlers, to decide how many tasks to prefetch
+	reviewTimer *time.Timer // fires when prefetched tasks may have waited too long
+	reviewAt    time.Time   // when reviewTimer fires; zero if no review is due
 
-	// holding has, for each fair key, the latest lease whose outcome asks the servers to hold the key
-	// and is not acknowledged yet. Tasks of that key that arrive meanwhile are released.
-	holding map[fairKey]*lease
+	// pendingHolds has, for each fair key, the latest lease whose outcome asks the servers to hold
+	// the key and is not acknowledged yet. Tasks of that key that arrive meanwhile are released.
+	pendingHolds map[fairKey]*lease
 
-	remaining    int       // the number of tasks that may still start; negative means unlimited
-	onTaskLimit  func()    // called with mu held when remaining reaches 0
-	watched      bool      // awaitIdle waits on change, although the worker is not draining
+	startsLeft   int       // the number of tasks that may still start; negative means unlimited
+	onTaskLimit  func()    // called with mu held when startsLeft reaches 0
+	idleAwaited  bool      // awaitIdle waits on change, although the worker is not draining
 	draining     bool      // the worker accepts no more tasks
 	closed       bool      // the handler goroutines must exit
 	disconnected bool      // the worker will not connect again
-	change       sync.Cond // signalled when a lease or handler ends, if draining or watched is set
+	change       sync.Cond // signalled by notifyChange when a lease or handler ends
 
 	// pendingLogs holds log calls that run after mu is released, because the log handler is the
 	// program's code.
@@ -85,19 +86,19 @@ type handlerCounts struct {
 
 func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
 	table := &leaseTable{
-		logger:    config.Logger,
-		wake:      wake,
-		leases:    make(map[uint64]*lease),
-		running:   make(map[string]*lease),
-		holding:   make(map[fairKey]*lease),
-		confirm:   confirmations{quick: make(map[string]bool)},
-		pace:      pace{slots: config.Concurrency, fixed: config.Prefetch},
-		review:    time.NewTimer(maxWait),
-		out:       outbox{sentCapacity: -1},
-		remaining: -1,
+		logger:       config.Logger,
+		wake:         wake,
+		leases:       make(map[uint64]*lease),
+		running:      make(map[string]*lease),
+		pendingHolds: make(map[fairKey]*lease),
+		confirm:      confirmations{quick: make(map[string]bool)},
+		pace:         pace{slots: config.Concurrency, fixed: config.Prefetch},
+		reviewTimer:  time.NewTimer(maxWait),
+		out:          outbox{sentCapacity: -1},
+		startsLeft:   -1,
 	}
 	if config.MaxTasks > 0 {
-		table.remaining = config.MaxTasks
+		table.startsLeft = config.MaxTasks
 	}
 	table.work.L = &table.mu
 	table.change.L = &table.mu
@@ -139,7 +140,7 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 
 	handlerTime := lt.pace.handlerTime(now)
 	for i, task := range tasks {
-		reissued := lt.reclaim(task)
+		reissued := lt.dropIfReissued(task)
 		lease := &fresh[i]
 		lease.given = task
 		lease.table = lt
@@ -152,9 +153,9 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 
 		if reissued {
 			// A refusal names only the token, so it may be meant for the earlier lease's outcome. Setting
-			// replaced keeps such a refusal from failing this task.
-			lease.replaced = true
-			lt.settle(lease, Outcome{Kind: Released})
+			// mustNotReplace keeps such a refusal from failing this task.
+			lease.mustNotReplace = true
+			lt.queueOutcome(lease, Outcome{Kind: Released})
 			lt.wakeSender()
 			continue
 		}
@@ -175,16 +176,17 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	}
 }
 
-// reclaim reports whether a new lease has the same token as an earlier one that the worker still
-// has or is still running. That happens when a cluster starts from copied data directories, and so
-// issues tokens again. The earlier lease is treated as lost.
+// dropIfReissued reports whether a new lease has the same token as an earlier one that the worker
+// still has or is still running. That happens when a cluster starts from copied data directories,
+// and so issues tokens again. The earlier lease is treated as lost.
 //
-// If reclaim returns true, the caller must release the new lease, so that its task returns with
-// another token. The caller holds mu.
-func (lt *leaseTable) reclaim(task *rowlockv1.LeasedTask) bool {
+// If dropIfReissued returns true, the caller must release the new lease, so that its task returns
+// with another token. The caller holds mu.
+func (lt *leaseTable) dropIfReissued(task *rowlockv1.LeasedTask) bool {
 	earlier := lt.leases[task.GetToken()]
+	hasOrphanedHandlers := lt.counts.stray+lt.stats.Stuck != 0
 	switch {
-	case earlier == nil && lt.counts.stray+lt.stats.Stuck == 0:
+	case earlier == nil && !hasOrphanedHandlers:
 		return false
 	case earlier == nil:
 		// The earlier lease is gone, but its handler may still be running. If it runs the same task
@@ -239,7 +241,7 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 		lease.state = leaseRunning
 		lease.cancel = cancel
 		lt.counts.busy++
-		lt.begin()
+		lt.countTowardsTaskLimit()
 
 		lt.out.started = append(lt.out.started, lease)
 		lt.wakeSender()
@@ -249,7 +251,7 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 
 // finish records the outcome of a handler that returned, and logs it if it is a failure.
 func (lt *leaseTable) finish(lease *lease, outcome Outcome, took time.Duration) {
-	held := lt.end(lease, outcome, took)
+	held := lt.recordReturn(lease, outcome, took)
 	if !held {
 		return
 	}
@@ -264,23 +266,23 @@ func (lt *leaseTable) finish(lease *lease, outcome Outcome, took time.Duration) 
 	}
 }
 
-// begin counts a starting task towards Config.MaxTasks, and drains the worker when the limit is
-// reached. The caller holds mu.
-func (lt *leaseTable) begin() {
-	if lt.remaining < 0 {
+// countTowardsTaskLimit counts a starting task towards Config.MaxTasks, and drains the worker when
+// the limit is reached. The caller holds mu.
+func (lt *leaseTable) countTowardsTaskLimit() {
+	if lt.startsLeft < 0 {
 		return
 	}
-	lt.remaining--
-	if lt.remaining == 0 {
+	lt.startsLeft--
+	if lt.startsLeft == 0 {
 		lt.draining = true
 		lt.releaseQueued()
 		lt.onTaskLimit()
 	}
 }
 
-// changed wakes the goroutines that wait for leases or handlers to end. The caller holds mu.
-func (lt *leaseTable) changed() {
-	if lt.draining || lt.watched {
+// notifyChange wakes the goroutines that wait for leases or handlers to end. The caller holds mu.
+func (lt *leaseTable) notifyChange() {
+	if lt.draining || lt.idleAwaited {
 		lt.change.Broadcast()
 	}
 }
@@ -297,8 +299,9 @@ func (lt *leaseTable) taskLogger(lease *lease, message string) *slog.Logger {
 	)
 }
 
-// end records the outcome of a handler that returned, and reports whether the lease was still held.
-func (lt *leaseTable) end(lease *lease, outcome Outcome, took time.Duration) (held bool) {
+// recordReturn records the outcome of a handler that returned, and reports whether the lease was
+// still held.
+func (lt *leaseTable) recordReturn(lease *lease, outcome Outcome, took time.Duration) (held bool) {
 	lt.mu.Lock()
 	defer lt.unlock()
 
@@ -318,12 +321,12 @@ func (lt *leaseTable) end(lease *lease, outcome Outcome, took time.Duration) (he
 	case leaseRunning:
 		held = true
 		if !lease.diesWith(outcome) {
-			lt.count(outcome.Kind)
+			lt.countOutcome(outcome.Kind)
 		}
 		if outcome.Kind == Released && !lease.ran.Load() {
 			lt.releaseUnstarted(lease)
 		} else {
-			lt.settle(lease, outcome)
+			lt.queueOutcome(lease, outcome)
 		}
 		if lease.outcome.GetHoldKey() != nil {
 			lt.holdKey(lease)
@@ -342,26 +345,26 @@ func (lt *leaseTable) end(lease *lease, outcome Outcome, took time.Duration) (he
 	}
 
 	lt.wakeSender()
-	lt.changed()
+	lt.notifyChange()
 	return held
 }
 
-// settle sets a lease's outcome and queues it for sending. The caller holds mu.
-func (lt *leaseTable) settle(lease *lease, outcome Outcome) {
-	lease.end(outcome)
+// queueOutcome sets a lease's outcome and queues it for sending. The caller holds mu.
+func (lt *leaseTable) queueOutcome(lease *lease, outcome Outcome) {
+	lease.setOutcome(outcome)
 	lt.out.outcomes = append(lt.out.outcomes, lease)
 }
 
 // releaseUnstarted releases a lease whose handler has not been called, and never will be. The
 // caller holds mu.
 func (lt *leaseTable) releaseUnstarted(lease *lease) {
-	lt.settle(lease, Outcome{Kind: Released})
-	lease.outcome.Unstarted = lease.canUndo()
+	lt.queueOutcome(lease, Outcome{Kind: Released})
+	lease.outcome.Unstarted = lease.canReleaseUnstarted()
 	lt.wakeSender()
 }
 
-// count adds a handler's outcome to the statistics. The caller holds mu.
-func (lt *leaseTable) count(kind OutcomeKind) {
+// countOutcome adds a handler's outcome to the statistics. The caller holds mu.
+func (lt *leaseTable) countOutcome(kind OutcomeKind) {
 	switch kind {
 	case Completed:
 		lt.stats.Completed++
@@ -381,7 +384,7 @@ func (lt *leaseTable) drop(lease *lease) {
 	delete(lt.leases, lease.given.GetToken())
 	lt.forgetHold(lease)
 	lt.digest ^= leaseDigest(lease.given.GetToken())
-	lt.changed()
+	lt.notifyChange()
 }
 
 // acknowledge removes the leases whose outcomes are durable.
@@ -394,12 +397,12 @@ func (lt *leaseTable) acknowledge(tokens []uint64) {
 			lt.drop(lease)
 		}
 	}
-	lt.changed()
+	lt.notifyChange()
 }
 
-// refuse handles outcomes that the servers rejected. It resends an outcome after a transient error,
-// replaces an invalid outcome, and otherwise drops the lease.
-func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
+// handleRefusals handles outcomes that the servers rejected. It resends an outcome after a
+// transient error, replaces an invalid outcome, and otherwise drops the lease.
+func (lt *leaseTable) handleRefusals(refusals []*rowlockv1.Refusal) {
 	lt.mu.Lock()
 	defer lt.unlock()
 
@@ -428,24 +431,24 @@ func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
 			lt.taskLogger(lease, status.GetMessage()).Warn("an outcome was refused")
 		})
 	}
-	lt.changed()
+	lt.notifyChange()
 }
 
 // replaceOutcome queues another outcome in place of one that the servers rejected as invalid, and
 // reports whether it did. An oversized result is replaced by lease.shortResult if there is one.
-// Otherwise the task fails permanently with the servers' message, unless lease.replaced is set. The
-// caller holds mu, and releases it with unlock.
+// Otherwise the task fails permanently with the servers' message, unless lease.mustNotReplace is
+// set. The caller holds mu, and releases it with unlock.
 func (lt *leaseTable) replaceOutcome(lease *lease, message string) bool {
 	switch {
 	case len(lease.outcome.GetCompleted()) > MaxResultBytes && lease.shortResult != nil:
-		lt.settle(lease, Outcome{Kind: Completed, Result: lease.shortResult})
+		lt.queueOutcome(lease, Outcome{Kind: Completed, Result: lease.shortResult})
 		lease.shortResult = nil
-	case !lease.replaced:
-		lease.replaced = true
+	case !lease.mustNotReplace:
+		lease.mustNotReplace = true
 		lt.logLater(func() {
 			lt.taskLogger(lease, message).Warn("an outcome was refused: the task fails permanently")
 		})
-		lt.settle(lease, Outcome{Kind: FailedForGood, Err: statusError(message)})
+		lt.queueOutcome(lease, Outcome{Kind: FailedForGood, Err: statusError(message)})
 	default:
 		return false
 	}
@@ -500,11 +503,11 @@ func (lt *leaseTable) lose(lease *lease, cause error) {
 	if lease.state == leaseRunning {
 		lease.cancel(cause)
 	}
-	lt.forget(lease, cause)
+	lt.markGone(lease, cause)
 }
 
-// forget is like lose, but lets the handler continue.
-func (lt *leaseTable) forget(lease *lease, cause error) {
+// markGone is like lose, but lets the handler continue.
+func (lt *leaseTable) markGone(lease *lease, cause error) {
 	lt.drop(lease)
 	if errors.Is(cause, ErrLeaseLost) {
 		lt.countLost(lease)
@@ -529,8 +532,8 @@ func (lt *leaseTable) countLost(lease *lease) {
 	}
 }
 
-// sorted returns the leases in the order of their tokens. The caller holds mu.
-func (lt *leaseTable) sorted() []*lease {
+// sortedLeases returns the leases in the order of their tokens. The caller holds mu.
+func (lt *leaseTable) sortedLeases() []*lease {
 	all := make([]*lease, 0, len(lt.leases))
 	for _, lease := range lt.leases {
 		all = append(all, lease)
@@ -581,7 +584,11 @@ func (lt *leaseTable) requestCancellations(leases []*rowlockv1.HeldLease) {
 	}
 }
 
-// fifo is a queue of leases in arrival order. It is a ring buffer that grows by doubling.
+// fifo is a queue of leases in arrival order. It is a ring buffer that grows by doubling. With a
+// ring of four, first = 3 and count = 2, the oldest lease A is followed by B:
+//
+//	index  0  1  2  3
+//	ring   B  -  -  A
 type fifo struct {
 	ring  []*lease // its length is a power of two
 	first int      // the index of the oldest lease
@@ -589,6 +596,9 @@ type fifo struct {
 }
 
 func (q *fifo) len() int { return q.count }
+
+// wrap returns the index in the ring for a position that may be past its end.
+func (q *fifo) wrap(position int) int { return position & (len(q.ring) - 1) }
 
 // push appends a lease.
 func (q *fifo) push(newest *lease) {
@@ -600,7 +610,7 @@ func (q *fifo) push(newest *lease) {
 		q.first = 0
 	}
 
-	q.ring[(q.first+q.count)&(len(q.ring)-1)] = newest
+	q.ring[q.wrap(q.first+q.count)] = newest
 	q.count++
 }
 
@@ -608,7 +618,7 @@ func (q *fifo) push(newest *lease) {
 func (q *fifo) pop() *lease {
 	oldest := q.ring[q.first]
 	q.ring[q.first] = nil
-	q.first = (q.first + 1) & (len(q.ring) - 1)
+	q.first = q.wrap(q.first + 1)
 	q.count--
 	return oldest
 }

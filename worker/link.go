@@ -260,7 +260,7 @@ func (k *link) handleResponse(resp *rowlockv1.WorkResponse) {
 	k.deadline.received(k.deadline.now())
 
 	k.table.acknowledge(resp.GetAcked())
-	k.table.refuse(resp.GetRefused())
+	k.table.handleRefusals(resp.GetRefused())
 	k.table.revoke(resp.GetRevoked())
 	k.table.receive(resp.GetTasks(), time.Now())
 

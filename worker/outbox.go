@@ -178,8 +178,8 @@ func (lt *leaseTable) capacity() int {
 	running := lt.counts.busy - lt.counts.stray
 
 	capacity := slots + lt.pace.steadyPrefetch()
-	if lt.remaining >= 0 { // Config.MaxTasks allows only this many more starts
-		capacity = min(capacity, running+lt.remaining)
+	if lt.startsLeft >= 0 { // Config.MaxTasks allows only this many more starts
+		capacity = min(capacity, running+lt.startsLeft)
 	}
 	return lt.pause.limit(capacity, running)
 }

@@ -140,7 +140,7 @@ func (lt *leaseTable) releaseIfPaused(l *lease) bool {
 		lt.probeAfter(max(lt.pause.interval, minProbeGap))
 		return false
 	}
-	lt.count(Released)
+	lt.countOutcome(Released)
 	lt.releaseUnstarted(l)
 	return true
 }

@@ -84,7 +84,7 @@ func (p *pace) patience(l *lease, now time.Time) time.Duration {
 		limit = min(limit, l.task.Timeout/10)
 	}
 	left := limit - now.Sub(l.received)
-	if p.fixed != nil || !l.canUndo() { // the task would come straight back, or use another rate token
+	if p.fixed != nil || !l.canReleaseUnstarted() { // the task would come straight back, or use another rate token
 		return left
 	}
 	behind := (p.handlerTime(now) - l.handlerTime) / time.Duration(p.slots)
@@ -113,7 +113,7 @@ func (lt *leaseTable) enqueue(l *lease, now time.Time) {
 		wait := max(lt.pace.patience(l, now), minReview)
 		if at := now.Add(wait); lt.reviewAt.IsZero() || at.Before(lt.reviewAt) {
 			lt.reviewAt = at
-			lt.review.Reset(wait)
+			lt.reviewTimer.Reset(wait)
 		}
 	}
 	lt.queue.push(l)
@@ -134,10 +134,10 @@ func (lt *leaseTable) returnOverdue(now time.Time) {
 			continue
 		}
 		overdue := !lt.hasFreeSlot() && lt.pace.patience(l, now) <= 0
-		if overdue || (returned && l.canUndo()) {
+		if overdue || (returned && l.canReleaseUnstarted()) {
 			returned = true
 			lt.pace.reset()
-			lt.count(Released)
+			lt.countOutcome(Released)
 			lt.releaseUnstarted(l)
 		} else {
 			lt.enqueue(l, now)

@@ -184,7 +184,7 @@ func (w *Worker) monitorSession(ctx context.Context) {
 		select {
 		case <-timer.C:
 		case <-w.welcomed:
-		case <-w.table.review.C:
+		case <-w.table.reviewTimer.C:
 			w.table.returnOverdue(time.Now())
 		case <-ctx.Done():
 			return

@@ -18,8 +18,8 @@ func (lt *leaseTable) heldLeases() (uint64, []*rowlockv1.HeldLease) {
 	defer lt.mu.Unlock()
 
 	held := make([]*rowlockv1.HeldLease, 0, len(lt.leases))
-	for _, l := range lt.sorted() {
-		held = append(held, l.held())
+	for _, l := range lt.sortedLeases() {
+		held = append(held, l.toHeldLease())
 	}
 	return lt.digest, held
 }
@@ -46,12 +46,12 @@ func (lt *leaseTable) reattach(fresh bool) {
 	lt.confirm.pending = nil
 
 	lost := 0
-	for _, l := range lt.sorted() {
+	for _, l := range lt.sortedLeases() {
 		switch {
 		case l.state == leaseEnded:
 			lt.out.outcomes = append(lt.out.outcomes, l)
 		case fresh && l.journal.OutlivesSession.Load():
-			lt.forget(l, ErrLeaseLost) // unlike lose, lets the handler continue
+			lt.markGone(l, ErrLeaseLost) // unlike lose, lets the handler continue
 			lost++
 		case fresh:
 			lt.lose(l, ErrLeaseLost)

@@ -17,7 +17,8 @@ func (w *Worker) handlerContext(
 	lease *lease,
 ) context.Context {
 	given := lease.given
-	ctx = client.AsBatchMember(ctx, given.GetRelated().GetBatchId(), given.GetId(), given.GetToken())
+	batchID := given.GetRelated().GetBatchId()
+	ctx = client.AsBatchMember(ctx, batchID, given.GetId(), given.GetToken())
 
 	lease.task.journal = &lease.journal
 	lease.codec = journalCodec{&w.coder, &lease.task}

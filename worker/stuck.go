@@ -69,7 +69,7 @@ func (lt *leaseTable) markStuck(l *lease) {
 		lt.onTooManyStuck()
 	}
 	lt.wakeSender()
-	lt.changed()
+	lt.notifyChange()
 }
 
 // unstick records that a stuck handler has returned. Its outcome is dropped. The caller holds mu.
@@ -87,8 +87,8 @@ func (lt *leaseTable) snoozeIfRunning(l *lease) bool {
 		return false
 	}
 	delay := min(max(l.received.Sub(previous.received), minOverlapSnooze), maxOverlapSnooze)
-	lt.count(Snoozed)
-	lt.settle(l, Outcome{Kind: Snoozed, Delay: delay})
+	lt.countOutcome(Snoozed)
+	lt.queueOutcome(l, Outcome{Kind: Snoozed, Delay: delay})
 	lt.wakeSender()
 	return true
 }

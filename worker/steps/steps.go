@@ -71,7 +71,7 @@ func Run[T any](
 	fn func(context.Context) (T, error),
 	options ...StepOption,
 ) (T, error) {
-	return step(ctx, name, fn, optionsOf(ctx, true /* run */, options))
+	return runWithValue(ctx, name, fn, optionsOf(ctx, true /* run */, options))
 }
 
 // Exec is Run for a function without a value.
@@ -81,7 +81,7 @@ func Exec(
 	fn func(context.Context) error,
 	options ...StepOption,
 ) error {
-	return do(ctx, name, fn, optionsOf(ctx, true /* run */, options))
+	return runWithoutValue(ctx, name, fn, optionsOf(ctx, true /* run */, options))
 }
 
 // Step is like Run, but unless it has the option MaxAttempts, it does not retry fn, and returns
@@ -94,7 +94,7 @@ func Step[T any](
 	fn func(context.Context) (T, error),
 	options ...StepOption,
 ) (T, error) {
-	return step(ctx, name, fn, optionsOf(ctx, false /* run */, options))
+	return runWithValue(ctx, name, fn, optionsOf(ctx, false /* run */, options))
 }
 
 // Do is Step for a function without a value.
@@ -106,23 +106,23 @@ func Do(
 	fn func(context.Context) error,
 	options ...StepOption,
 ) error {
-	return do(ctx, name, fn, optionsOf(ctx, false /* run */, options))
+	return runWithoutValue(ctx, name, fn, optionsOf(ctx, false /* run */, options))
 }
 
-// step implements Run and Step. It decodes even a value that fn has just returned, so that the
-// first run and a replay return the same.
-func step[T any](
+// runWithValue implements Run and Step. It decodes even a value that fn has just returned, so that
+// the first run and a replay return the same.
+func runWithValue[T any](
 	ctx context.Context,
 	name string,
 	fn func(context.Context) (T, error),
 	options journal.Options,
 ) (T, error) {
-	data, err := journal.Step(ctx, name, options, encoding(name, fn))
+	data, err := journal.Step(ctx, name, options, withEncodedValue(name, fn))
 	return decode[T](ctx, name, data, err)
 }
 
-// encoding returns a function that encodes the value of fn.
-func encoding[T any](name string, fn func(context.Context) (T, error)) journal.Func {
+// withEncodedValue returns a function that encodes the value of fn.
+func withEncodedValue[T any](name string, fn func(context.Context) (T, error)) journal.Func {
 	return func(ctx context.Context) ([]byte, error) {
 		value, err := fn(ctx)
 		if err != nil {
@@ -136,8 +136,8 @@ func encoding[T any](name string, fn func(context.Context) (T, error)) journal.F
 	}
 }
 
-// do implements Exec and Do.
-func do(
+// runWithoutValue implements Exec and Do.
+func runWithoutValue(
 	ctx context.Context,
 	name string,
 	fn func(context.Context) error,

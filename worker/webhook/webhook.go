@@ -35,21 +35,21 @@ import (
 // Config.Patience, a busy status fails the attempt instead.
 
 const (
-	defaultTimeout     = 5 * time.Minute  // for Config.Timeout
-	defaultSnooze      = 30 * time.Second // for Config.Snooze
-	defaultBusyTimeout = 24 * time.Hour   // for Config.Patience
+	defaultTimeout  = 5 * time.Minute  // for Config.Timeout
+	defaultSnooze   = 30 * time.Second // for Config.Snooze
+	defaultPatience = 24 * time.Hour   // for Config.Patience
 
 	// The bounds of the delay that a Retry-After header can request.
 	minRetryAfter = time.Second
 	maxSnooze     = 24 * time.Hour
 
-	// errorBody is the number of bytes of a response body that are included in the error.
-	errorBody = 2 << 10
-	// drainBytes is the maximum number of bytes that are read and discarded so that the connection
-	// can be reused.
-	drainBytes = 256 << 10
-	// maxIdle is the number of idle connections that are kept.
-	maxIdle = 100
+	// maxErrorBodyBytes is the number of bytes of a response body that are included in the error.
+	maxErrorBodyBytes = 2 << 10
+	// maxDrainBytes is the maximum number of bytes that are read and discarded so that the
+	// connection can be reused.
+	maxDrainBytes = 256 << 10
+	// maxIdleConns is the number of idle connections that are kept.
+	maxIdleConns = 100
 )
 
 // Config configures the webhook.
@@ -131,7 +131,7 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 		config.Snooze = defaultSnooze
 	}
 	if config.Patience == 0 {
-		config.Patience = defaultBusyTimeout
+		config.Patience = defaultPatience
 	}
 	if config.Now == nil {
 		config.Now = time.Now
@@ -177,7 +177,7 @@ func (e *endpoint) setClient() error {
 	case e.credentials.UsesTLS() && e.url.Scheme != "https":
 		return errors.New("a CA or client certificate requires an https URL")
 	case e.Client == nil:
-		config := outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true}
+		config := outbound.Config{KeepAlive: true, MaxIdle: maxIdleConns, HTTP2: true}
 		e.Client = &http.Client{Transport: e.credentials.Transport(config)}
 	}
 
@@ -234,20 +234,21 @@ func (e *endpoint) post(ctx context.Context, task *worker.RawTask) (observation,
 		GotConn:              func(httptrace.GotConnInfo) { connecting.Store(false) },
 	})
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(task.Payload))
+	payload := bytes.NewReader(task.Payload)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, payload)
 	if err != nil {
 		return observation{}, fmt.Errorf("webhook: %w", outbound.WithoutURL(err))
 	}
-	e.setHeader(req.Header, task)
-	added, err := e.credentials.Authenticate(req, task.ID, task.Payload, e.Now())
+	e.setTaskHeaders(req.Header, task)
+	fileHeaders, err := e.credentials.Authenticate(req, task.ID, task.Payload, e.Now())
 	if err != nil {
 		return observeError(ctx, err, false /* connecting */), fmt.Errorf("webhook: %w", err)
 	}
 
 	// If Accept-Encoding is set here, net/http leaves decompression to readBody, which tolerates
 	// invalid gzip data.
-	decode := req.Header.Get("Accept-Encoding") == ""
-	if decode {
+	decompress := req.Header.Get("Accept-Encoding") == ""
+	if decompress {
 		req.Header.Set("Accept-Encoding", "gzip")
 	}
 
@@ -261,32 +262,32 @@ func (e *endpoint) post(ctx context.Context, task *worker.RawTask) (observation,
 		return seen, fmt.Errorf("webhook: POST to %s://%s: %w", e.url.Scheme, e.url.Host, err)
 	}
 	defer func() {
-		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // allows the connection to be reused
+		_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes) // allows the connection to be reused
 		_ = resp.Body.Close()
 	}()
 
-	body, err := readBody(resp, decode)
+	body, err := readBody(resp, decompress)
 	if err != nil {
 		return observation{}, fmt.Errorf("webhook: reading the answer: %w", err)
 	}
 
-	if e.holdsKey(ctx, task, resp.StatusCode) {
+	if e.shouldHoldKey(ctx, task, resp.StatusCode) {
 		pause := e.retryAfter(resp.Header.Get("Retry-After"))
 		fmt.Fprintf(task.Output(), "the fair key is held for %s: the endpoint responded with 429\n",
 			pause)
 		return observation{kind: working}, worker.HoldKey(pause, "the endpoint responded with 429")
 	}
 
-	hide := func(text string) string { return redact(text, e.url, e.Header, added) }
-	return e.observeStatus(resp.StatusCode), e.outcome(task, resp, body, hide)
+	hide := func(text string) string { return redact(text, e.url, e.Header, fileHeaders) }
+	return e.observeStatus(resp.StatusCode), e.outcomeOf(task, resp, body, hide)
 }
 
 // readBody reads enough of a response to tell whether it exceeds worker.ResultLimit, and
-// decompresses it if decode is set. It returns invalid gzip data unchanged, because an error would
-// repeat a task that has succeeded.
-func readBody(resp *http.Response, decode bool) ([]byte, error) {
+// decompresses it if decompress is set. It returns invalid gzip data unchanged, because an error
+// would repeat a task that has succeeded.
+func readBody(resp *http.Response, decompress bool) ([]byte, error) {
 	const limit = worker.ResultLimit + 1
-	if !decode || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+	if !decompress || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
 		return io.ReadAll(io.LimitReader(resp.Body, limit))
 	}
 
@@ -300,8 +301,8 @@ func readBody(resp *http.Response, decode bool) ([]byte, error) {
 	return body, err
 }
 
-// setHeader sets the headers that describe the task. Those of Config.Header take precedence.
-func (c Config) setHeader(header http.Header, task *worker.RawTask) {
+// setTaskHeaders sets the headers that describe the task. Those of Config.Header take precedence.
+func (c Config) setTaskHeaders(header http.Header, task *worker.RawTask) {
 	contentType := "application/octet-stream"
 	if json.Valid(task.Payload) {
 		contentType = "application/json"
@@ -310,12 +311,12 @@ func (c Config) setHeader(header http.Header, task *worker.RawTask) {
 
 	header.Set("X-Rowlock-Task-Id", task.ID)
 	header.Set("X-Rowlock-Queue", task.Queue)
-	header.Set("X-Rowlock-Kind", headerValue(task.Kind))
+	header.Set("X-Rowlock-Kind", escapeControls(task.Kind))
 	header.Set("X-Rowlock-Attempt", strconv.Itoa(task.Attempt))
 	header.Set("X-Rowlock-Token", strconv.FormatUint(task.Fence(), 10))
-	setRelated(header, &task.Related)
+	setRelatedHeaders(header, &task.Related)
 	if task.TraceContext != "" {
-		header.Set("Traceparent", headerValue(task.TraceContext))
+		header.Set("Traceparent", escapeControls(task.TraceContext))
 	}
 
 	for name, values := range c.Header {
@@ -323,12 +324,13 @@ func (c Config) setHeader(header http.Header, task *worker.RawTask) {
 	}
 }
 
-// headerValue percent-encodes control characters, which a header cannot contain. Older servers
+// escapeControls percent-encodes control characters, which a header cannot contain. Older servers
 // accepted them in kinds, and every attempt of such a task would otherwise fail.
-func headerValue(text string) string {
+func escapeControls(text string) string {
 	var encoded strings.Builder
 	for i := range len(text) {
-		if text[i] < ' ' || text[i] == 0x7f {
+		isControl := text[i] < ' ' || text[i] == 0x7f
+		if isControl {
 			fmt.Fprintf(&encoded, "%%%02X", text[i])
 		} else {
 			encoded.WriteByte(text[i])
@@ -337,25 +339,27 @@ func headerValue(text string) string {
 	return encoded.String()
 }
 
-// outcome converts the response to a handler error. hide removes secrets from text that the
+// outcomeOf converts the response to a handler error. hide removes secrets from text that the
 // endpoint has sent.
-func (c Config) outcome(
+func (c Config) outcomeOf(
 	task *worker.RawTask,
 	resp *http.Response,
 	body []byte,
 	hide func(string) string,
 ) error {
 	code := resp.StatusCode
+	succeeded := code >= 200 && code < 300
 	switch {
-	case code >= 200 && code < 300 && len(body) > worker.ResultLimit:
+	case succeeded && len(body) > worker.ResultLimit:
 		task.SetCutResult(body, resp.ContentLength)
 		return nil
-	case code >= 200 && code < 300:
+	case succeeded:
 		task.SetResultOrCut(body)
 		return nil
-	case c.snoozes(task, code):
+	case c.shouldSnooze(task, code):
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
-		fmt.Fprintf(task.Output(), "put back for %s: the URL answered %s\n", pause, hide(resp.Status))
+		fmt.Fprintf(task.Output(), "put back for %s: the URL answered %s\n",
+			pause, hide(resp.Status))
 		// Unreached marks the snooze as a sign of an outage. A 429 is not one, because it comes from a
 		// rate limit that is working.
 		if code != http.StatusTooManyRequests {
@@ -365,38 +369,44 @@ func (c Config) outcome(
 	}
 
 	err := fmt.Errorf("webhook: %s", hide(resp.Status))
-	if location := resp.Header.Get("Location"); code >= 300 && code < 400 && location != "" {
-		err = fmt.Errorf("%w: the redirect to %q is not followed", err, hide(withoutQuery(location)))
+	isRedirect := code >= 300 && code < 400
+	if location := resp.Header.Get("Location"); isRedirect && location != "" {
+		target := hide(withoutQuery(location))
+		err = fmt.Errorf("%w: the redirect to %q is not followed", err, target)
 	}
 
-	// Secrets are removed before the text is cut to errorBody, because a secret that was cut in two
-	// would no longer be recognized.
-	text := hide(string(body[:min(len(body), drainBytes)]))
-	text = strings.TrimSpace(text[:min(len(text), errorBody)])
+	// Secrets are removed before the text is cut to maxErrorBodyBytes, because a secret that was
+	// cut in two would no longer be recognized.
+	text := hide(string(body[:min(len(body), maxDrainBytes)]))
+	text = strings.TrimSpace(text[:min(len(text), maxErrorBodyBytes)])
 	if text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
 
 	// Repeating the request will not fix a client error, except for a timeout or a busy status.
-	if code >= 400 && code < 500 && code != http.StatusRequestTimeout && !c.isBusy(code) {
+	isClientError := code >= 400 && code < 500
+	if isClientError && code != http.StatusRequestTimeout && !c.isBusy(code) {
 		return worker.Permanent(err)
 	}
 	return err
 }
 
-// holdsKey reports whether a response with this status code should hold the task's fair key. If it
-// returns false, as when the servers do not support holds, a 429 is handled as it is without
+// shouldHoldKey reports whether a response with this status code should hold the task's fair key.
+// If it returns false, as when the servers do not support holds, a 429 is handled as it is without
 // Config.HoldKey, so that the endpoint still gets fewer requests.
-func (c Config) holdsKey(ctx context.Context, task *worker.RawTask, code int) bool {
-	if !c.HoldKey || code != http.StatusTooManyRequests || task.FairKey == "" || !c.snoozes(task, code) {
+func (c Config) shouldHoldKey(ctx context.Context, task *worker.RawTask, code int) bool {
+	if !c.HoldKey || code != http.StatusTooManyRequests {
+		return false
+	}
+	if task.FairKey == "" || !c.shouldSnooze(task, code) {
 		return false
 	}
 	attempt := journal.From(ctx)
 	return attempt != nil && attempt.Task().GetFeatureLevel() >= protocol.LevelHolds
 }
 
-// snoozes reports whether a status code postpones the task according to Retry-After.
-func (c Config) snoozes(task *worker.RawTask, code int) bool {
+// shouldSnooze reports whether a status code postpones the task according to Retry-After.
+func (c Config) shouldSnooze(task *worker.RawTask, code int) bool {
 	return c.isBusy(code) && (c.Patience < 0 || time.Since(task.EnqueuedAt) < c.Patience)
 }
 
@@ -413,7 +423,8 @@ func (c Config) isBusy(code int) bool {
 func (c Config) retryAfter(value string) time.Duration {
 	// For a number that is out of range, ParseFloat returns an infinity, which is clamped too.
 	seconds, err := strconv.ParseFloat(value, 64)
-	if (err == nil || errors.Is(err, strconv.ErrRange)) && !math.IsNaN(seconds) {
+	parsed := err == nil || errors.Is(err, strconv.ErrRange)
+	if parsed && !math.IsNaN(seconds) {
 		seconds = min(max(seconds, minRetryAfter.Seconds()), maxSnooze.Seconds())
 		return time.Duration(seconds * float64(time.Second))
 	}
@@ -424,9 +435,9 @@ func (c Config) retryAfter(value string) time.Duration {
 	return min(c.Snooze, maxSnooze)
 }
 
-// setRelated sets the headers that identify the task's schedule and batch, and the dead letter that
-// a failure task reports.
-func setRelated(header http.Header, related *worker.Related) {
+// setRelatedHeaders sets the headers that identify the task's schedule and batch, and the dead
+// letter that a failure task reports.
+func setRelatedHeaders(header http.Header, related *worker.Related) {
 	if related.Schedule != "" {
 		header.Set("X-Rowlock-Schedule", related.Schedule)
 		header.Set("X-Rowlock-Nominal-Time", related.NominalAt.UTC().Format(time.RFC3339))
@@ -441,7 +452,7 @@ func setRelated(header http.Header, related *worker.Related) {
 
 	if failure := related.Failure; failure != nil {
 		header.Set("X-Rowlock-Failed-Task-Id", failure.TaskID)
-		header.Set("X-Rowlock-Failed-Kind", headerValue(failure.Kind))
+		header.Set("X-Rowlock-Failed-Kind", escapeControls(failure.Kind))
 		header.Set("X-Rowlock-Failed-Queue", failure.Queue)
 		header.Set("X-Rowlock-Failed-Reason", failure.Reason)
 		header.Set("X-Rowlock-Failed-Error", escapeError(failure.Error))

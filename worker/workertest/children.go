@@ -126,7 +126,7 @@ func (a *attempt) runChild(tb TB, j *Journal, s *spawn, limit time.Duration) {
 	default:
 		return
 	}
-	j.schedule(left, func() {
+	j.scheduleEvent(left, func() {
 		o.Token, s.failed = j.machine.childLeases[s.standIn].Token, o.Kind != task.OutcomeComplete
 		j.machine.apply(&task.Finish{Outcomes: []task.Outcome{o}})
 	})

@@ -18,7 +18,7 @@ import (
 
 // These tables map enumeration values between the state machine and the API.
 var (
-	kinds = []pb.JournalEntry_Kind{
+	entryKinds = []pb.JournalEntry_Kind{
 		task.EntryStep:       pb.JournalEntry_step,
 		task.EntryCheckpoint: pb.JournalEntry_checkpoint,
 		task.EntrySleep:      pb.JournalEntry_sleep,
@@ -27,7 +27,7 @@ var (
 		task.EntryRace:       pb.JournalEntry_race,
 		task.EntryMessage:    pb.JournalEntry_message,
 	}
-	states = []pb.JournalEntry_State{
+	entryStates = []pb.JournalEntry_State{
 		task.EntryPending:   pb.JournalEntry_pending,
 		task.EntryDone:      pb.JournalEntry_done,
 		task.EntryFailed:    pb.JournalEntry_failed,
@@ -41,7 +41,7 @@ var (
 		pb.UniqueMode_replace:        task.UniqueReplace,
 		pb.UniqueMode_debounce:       task.UniqueDebounce,
 	}
-	reopens = []task.Reopen{
+	reopenModes = []task.Reopen{
 		pb.JournalWrite_never:       task.ReopenNever,
 		pb.JournalWrite_by_retry:    task.ReopenByRetry,
 		pb.JournalWrite_by_operator: task.ReopenByOperator,
@@ -54,15 +54,15 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 	write := task.JournalWrite{
 		ID:               lease.ID,
 		Token:            lease.Token,
-		Kind:             task.EntryKind(slices.Index(kinds, in.GetKind())),
+		Kind:             task.EntryKind(slices.Index(entryKinds, in.GetKind())),
 		Name:             in.GetName(),
 		Value:            in.GetValue(),
-		Duration:         task.Duration(math.Round(in.GetSeconds() * 1e6)), // in microseconds
+		Duration:         durationOf(in.GetSeconds()),
 		Revision:         in.GetRevision(),
 		Forget:           in.GetForget(),
 		Cancel:           in.GetCancel(),
 		Detail:           in.GetErrorDetail(),
-		Reopen:           reopens[in.GetReopen()],
+		Reopen:           reopenModes[in.GetReopen()],
 		Confirm:          in.GetConfirm(),
 		ConfirmsFailures: in.GetConfirmsFailures(),
 		ForgetPrefix:     in.GetForgetPrefix(),
@@ -90,21 +90,21 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		write.Until = in.GetUntil().AsTime().UnixMicro()
 	}
 	if in.GetChild() != nil {
-		write.Child = standIn(in.GetChild())
+		write.Child = standInFor(in.GetChild())
 	}
 	return write
 }
 
-// standIn returns the task that represents a child in the state machine. It has only the options
+// standInFor returns the task that represents a child in the state machine. It has only the options
 // that decide whether the child is accepted, and whether it waits for others. Keys are scoped to a
 // queue, but all stand-ins share one queue, so each key is prefixed with the name of the child's
 // real queue.
-func standIn(child *pb.NewTask) *task.NewTask {
+func standInFor(child *pb.NewTask) *task.NewTask {
 	newTask := &task.NewTask{Queue: childQueue, Kind: "test"}
 	if key := child.GetUniqueKey(); key != "" {
 		newTask.UniqueKey = child.GetQueue() + "/" + key
 		newTask.UniqueMode = uniqueModes[child.GetUniqueMode()]
-		newTask.UniqueWindow = task.Duration(math.Round(child.GetUniqueWindowSeconds() * 1e6))
+		newTask.UniqueWindow = durationOf(child.GetUniqueWindowSeconds())
 	}
 	if child.GetOrdered() {
 		newTask.SingletonKey = child.GetQueue() + "/" + child.GetSingletonKey()
@@ -120,7 +120,7 @@ func standIn(child *pb.NewTask) *task.NewTask {
 func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
 	out := &pb.Journal{Total: page.Total, Iterations: map[string]uint32{}}
 	for i := range page.Entries {
-		out.Entries = append(out.Entries, j.view(&page.Entries[i]))
+		out.Entries = append(out.Entries, j.viewEntry(&page.Entries[i]))
 	}
 	for _, iteration := range page.Iterations {
 		out.Iterations[iteration.Prefix] = iteration.Number
@@ -128,19 +128,19 @@ func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
 	return out
 }
 
-// view converts an entry of the state machine's journal to the API's message. A child's ID is
+// viewEntry converts an entry of the state machine's journal to the API's message. A child's ID is
 // derived from its parent's, so that it is unique among all descendants. The caller holds mu.
-func (j *Journal) view(entry *task.JournalEntry) *pb.JournalEntry {
+func (j *Journal) viewEntry(entry *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
 		Number:      entry.Number,
 		Position:    entry.Position,
-		Kind:        kinds[entry.Kind],
+		Kind:        entryKinds[entry.Kind],
 		Name:        entry.Name,
-		State:       states[entry.State],
+		State:       entryStates[entry.State],
 		Revision:    entry.Revision,
-		StartedAt:   stamp(entry.StartedAt),
-		FinishedAt:  stamp(entry.FinishedAt),
-		Deadline:    stamp(entry.Deadline),
+		StartedAt:   timestampOf(entry.StartedAt),
+		FinishedAt:  timestampOf(entry.FinishedAt),
+		Deadline:    timestampOf(entry.Deadline),
 		Provisional: entry.Provisional,
 		Reopened:    entry.Reopened,
 		Interrupted: entry.Interrupted,
@@ -182,8 +182,11 @@ func (j *Journal) view(entry *task.JournalEntry) *pb.JournalEntry {
 	return out
 }
 
-// stamp converts a time. It returns nil for 0.
-func stamp(t task.Time) *timestamppb.Timestamp {
+// durationOf converts the API's seconds to the state machine's microseconds.
+func durationOf(seconds float64) task.Duration { return task.Duration(math.Round(seconds * 1e6)) }
+
+// timestampOf converts a time. It returns nil for 0.
+func timestampOf(t task.Time) *timestamppb.Timestamp {
 	if t == 0 {
 		return nil
 	}

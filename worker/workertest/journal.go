@@ -45,9 +45,9 @@ type Journal struct {
 	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
 
-	maxAttempts int // the latest attempt's limit on attempts
-	failures    int // the failed attempts that precede the latest attempt
-	forgiven    int // how many of those do not count, because the task has made progress since
+	maxAttempts      int // the latest attempt's limit on attempts
+	failures         int // the failed attempts that precede the latest attempt
+	forgivenFailures int // how many of those do not count, because the task has made progress since
 }
 
 // event is something that happens when the clock reaches at. apply is called with mu held.
@@ -135,15 +135,15 @@ func (j *Journal) cancel(grace time.Duration) {
 		return
 	}
 
-	j.cancelling = !j.interrupted()
+	j.cancelling = !j.wasInterrupted()
 	if j.cancelling && j.attempt != nil {
 		j.attempt.RequestCancellation()
 	}
 	j.events = append(j.events, event{at: m.elapsed + grace, apply: func() { j.cancel(0) }})
 }
 
-// interrupted reports whether a graceful cancellation has been delivered. The caller holds mu.
-func (j *Journal) interrupted() bool {
+// wasInterrupted reports whether a graceful cancellation has been delivered. The caller holds mu.
+func (j *Journal) wasInterrupted() bool {
 	return slices.ContainsFunc(j.machine.page().Entries, func(entry task.JournalEntry) bool {
 		return entry.Interrupted
 	})
@@ -159,15 +159,16 @@ func (j *Journal) Steps() (steps []client.Step) {
 	return steps
 }
 
-// result returns the journal's entries as the servers would show them after an outcome, and reports
-// whether the task ends as cancelled. A task that finishes cancels its pending sleeps and waits.
-func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled bool) {
+// stepsAfter returns the journal's entries as the servers would show them after an outcome, and
+// reports whether the task ends as cancelled. A task that finishes cancels its pending sleeps and
+// waits.
+func (j *Journal) stepsAfter(outcome worker.Outcome) (steps []client.Step, cancelled bool) {
 	steps = j.Steps()
 	m := j.lock()
 	defer j.mu.Unlock()
 
 	completed := outcome.Kind == worker.Completed
-	cancelled = !m.live() || (completed && (j.interrupted() || j.machine.delivered))
+	cancelled = !m.live() || (completed && (j.wasInterrupted() || j.machine.delivered))
 
 	// A child stays pending after its parent completes, but not after a cancellation.
 	for i, step := range steps {
@@ -179,8 +180,8 @@ func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled
 	return steps, cancelled
 }
 
-// missed returns the steps that the latest attempt did not reach.
-func (j *Journal) missed() []string {
+// missedSteps returns the steps that the latest attempt did not reach.
+func (j *Journal) missedSteps() []string {
 	j.lock()
 	defer j.mu.Unlock()
 	if j.attempt == nil {
@@ -231,7 +232,13 @@ func (j *Journal) lease(
 
 // attemptsLeft returns how many attempts may still fail, or nil if there is no limit. The test
 // chooses the attempt's number and the limit, so the machine's own counts cannot be used. The
-// machine shows only whether progress has restarted the count. The caller holds mu.
+// machine shows only whether progress has restarted the count. With a limit of 5, for example:
+//
+//	earlier failures  forgiven  attempts left
+//	3                 0         2
+//	3                 3         5
+//
+// The caller holds mu.
 func (j *Journal) attemptsLeft() *uint32 {
 	if j.maxAttempts <= 0 {
 		return nil
@@ -240,12 +247,12 @@ func (j *Journal) attemptsLeft() *uint32 {
 	switch stored, _ := j.machine.Task(j.machine.id); {
 	case stored.Failures == 0:
 		// The machine counts no failure since the last progress, so all failures are forgiven.
-		j.forgiven = j.failures
+		j.forgivenFailures = j.failures
 	case stored.AttemptBaseline == 0:
 		// The count has never restarted, so all failures count.
-		j.forgiven = 0
+		j.forgivenFailures = 0
 	}
-	counted := max(j.failures-j.forgiven, 0)
+	counted := max(j.failures-j.forgivenFailures, 0)
 	return new(uint32(max(j.maxAttempts-counted, 1)))
 }
 
@@ -274,7 +281,7 @@ func (j *Journal) resume() {
 
 // noteDelivery checks whether a graceful cancellation has been delivered. The caller holds mu.
 func (j *Journal) noteDelivery() {
-	if j.cancelling && j.interrupted() {
+	if j.cancelling && j.wasInterrupted() {
 		j.cancelling = false
 		j.machine.delivered = true
 	}
@@ -301,8 +308,8 @@ func (j *Journal) finish(outcome worker.Outcome, suspension func() *pb.Suspensio
 	}
 }
 
-// schedule adds an event that happens after a delay on the simulated clock.
-func (j *Journal) schedule(delay time.Duration, apply func()) {
+// scheduleEvent adds an event that happens after a delay on the simulated clock.
+func (j *Journal) scheduleEvent(delay time.Duration, apply func()) {
 	m := j.lock()
 	defer j.mu.Unlock()
 	j.events = append(j.events, event{at: m.elapsed + delay, apply: apply})

@@ -156,13 +156,13 @@ func (s store) Write(_ context.Context, writes []*pb.JournalWrite) (results []*p
 		r := &pb.JournalWriteResult{Existing: item.Code == task.Existing, Iteration: notes.Iteration, CancelRequested: notes.CancelRequested}
 		r.AttemptsLeft = s.attemptsLeft()
 		if e := &res.Written[i]; e.Number != 0 {
-			r.Entry = s.view(e)
+			r.Entry = s.viewEntry(e)
 			if e.Child != 0 && !r.GetExisting() {
 				s.children = append(s.children, &spawn{standIn: e.Child, id: r.GetEntry().GetChildId(), task: writes[i].GetChild()})
 			}
 		}
 		for k := range notes.Candidates {
-			r.Candidates = append(r.Candidates, s.view(&notes.Candidates[k]))
+			r.Candidates = append(r.Candidates, s.viewEntry(&notes.Candidates[k]))
 		}
 		results = append(results, r)
 	}

@@ -86,7 +86,7 @@ func (a *attempt) prepare(tb TB) {
 	j := a.journal
 	at := func(d time.Duration, apply func()) {
 		if d > 0 {
-			j.schedule(d, apply)
+			j.scheduleEvent(d, apply)
 			return
 		}
 		j.lock()

@@ -117,10 +117,10 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 	e := &execution{task: &a.task, journal: a.journal, backoff: a.backoff, progress: record.take}
 	e.startPeriod(a.giveUpAfter)
 	outcome, _ := a.run(tb, handler, e, never)
-	steps, cancelled := a.journal.result(outcome)
+	steps, cancelled := a.journal.stepsAfter(outcome)
 	return Result{
 		Outcome: outcome, Progress: record.taken(), Steps: steps, Cancelled: cancelled, Elapsed: a.journal.Elapsed(),
-		Attempt: a.task.Attempt, MissedSteps: a.journal.missed(),
+		Attempt: a.task.Attempt, MissedSteps: a.journal.missedSteps(),
 	}
 }
 
