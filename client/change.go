@@ -10,11 +10,11 @@ import (
 )
 
 // This file has the calls that change tasks by ID. Most take a list of IDs, and the servers accept
-// or refuse each task separately. Those calls share the function change, which splits a long list
-// into several requests and collects one Change per task.
+// or refuse each task separately. Those calls share the function changeTasks, which splits a long
+// list into several requests and collects one Change per task.
 
-// maxChange is the maximum number of tasks in one request. Longer lists are split.
-const maxChange = 1_000
+// maxTasksPerChange is the maximum number of tasks in one request. Longer lists are split.
+const maxTasksPerChange = 1_000
 
 // Change is the outcome for one task in a request that changes several.
 type Change struct {
@@ -30,7 +30,7 @@ type Change struct {
 // change several tasks, it returns one Change per task, in order, and a PartialError if any was
 // refused.
 func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: reqID}
 		resp, err := c.tasks.CancelTasks(ctx, req)
 		return resp.GetResults(), err
@@ -49,7 +49,7 @@ func (c *Client) CancelGracefully(
 		return nil, err
 	}
 
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{
 			Ids:          ids,
 			GraceSeconds: grace.Seconds(),
@@ -62,7 +62,7 @@ func (c *Client) CancelGracefully(
 // Retry makes dead letters and scheduled tasks pending immediately. For a finished task, it
 // enqueues a new task and sets NewID.
 func (c *Client) Retry(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: reqID}
 		resp, err := c.tasks.RetryTasks(ctx, req)
 		return resp.GetResults(), err
@@ -88,7 +88,7 @@ func (c *Client) Correct(ctx context.Context, corrections ...Correction) ([]Chan
 		resp, err := c.tasks.CorrectTasks(ctx, req)
 		return resp.GetResults(), err
 	}
-	return correct(ctx, corrections, send)
+	return sendCorrections(ctx, corrections, send)
 }
 
 // Edit changes live tasks as Correct does, but does not retry them: a delayed task keeps its run
@@ -100,11 +100,11 @@ func (c *Client) Edit(ctx context.Context, corrections ...Correction) ([]Change,
 		resp, err := c.tasks.EditTasks(ctx, req)
 		return resp.GetResults(), err
 	}
-	return correct(ctx, corrections, send)
+	return sendCorrections(ctx, corrections, send)
 }
 
-// correct sends corrections in requests of a bounded size.
-func correct(
+// sendCorrections sends corrections in requests of a bounded size.
+func sendCorrections(
 	ctx context.Context,
 	corrections []Correction,
 	send func(part []*rowlockv1.Correction, reqID string) ([]*rowlockv1.TaskResult, error),
@@ -116,9 +116,9 @@ func correct(
 		unsent[i] = convert[rowlockv1.Correction](&correction)
 	}
 
-	// change splits only the IDs, and passes the parts in order. The IDs of each part therefore
-	// belong to the corrections at the front of unsent.
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	// changeTasks splits only the IDs, and passes the parts in order. The IDs of each part
+	// therefore belong to the corrections at the front of unsent.
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		part := unsent[:len(ids)]
 		unsent = unsent[len(ids):]
 		return send(part, reqID)
@@ -146,7 +146,7 @@ func (c *Client) deleteTasks(
 	only rowlockv1.Task_State,
 	ids []string,
 ) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.DeleteTasksRequest{Ids: ids, OnlyState: only, RequestId: reqID}
 		resp, err := c.tasks.DeleteTasks(ctx, req)
 		return resp.GetResults(), err
@@ -155,7 +155,7 @@ func (c *Client) deleteTasks(
 
 // Reset revokes the leases of running tasks and requeues them without counting an attempt.
 func (c *Client) Reset(ctx context.Context, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: reqID}
 		resp, err := c.tasks.ResetTasks(ctx, req)
 		return resp.GetResults(), err
@@ -164,16 +164,16 @@ func (c *Client) Reset(ctx context.Context, ids ...string) ([]Change, error) {
 
 // Move moves waiting tasks and dead letters to another queue.
 func (c *Client) Move(ctx context.Context, queue string, ids ...string) ([]Change, error) {
-	return change(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
+	return changeTasks(ctx, ids, func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error) {
 		req := &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: reqID}
 		resp, err := c.tasks.MoveTasks(ctx, req)
 		return resp.GetResults(), err
 	})
 }
 
-// change splits ids into requests of at most maxChange tasks and collects the results. If a request
-// fails, it returns the error with the results of the earlier requests.
-func change(
+// changeTasks splits ids into requests of at most maxTasksPerChange tasks and collects the results.
+// If a request fails, it returns the error with the results of the earlier requests.
+func changeTasks(
 	ctx context.Context,
 	ids []string,
 	call func(ids []string, reqID string) ([]*rowlockv1.TaskResult, error),
@@ -182,7 +182,7 @@ func change(
 	partial := PartialError{Total: len(ids)}
 	part := 0 // counts the requests, because each needs its own request ID
 
-	for chunk := range slices.Chunk(ids, maxChange) {
+	for chunk := range slices.Chunk(ids, maxTasksPerChange) {
 		results, err := call(chunk, requestPart(ctx, part))
 		if err != nil {
 			return changes, err

@@ -77,7 +77,7 @@ func decodeData(ctx context.Context, codec Codec, subject string, data []byte) (
 // task converts a task from the API and decodes its payload, result and steps.
 func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	t := convert[TaskInfo](p)
-	t.Steps = c.steps(ctx, p.GetJournal())
+	t.Steps = c.decodeSteps(ctx, p.GetJournal())
 	if isAsStored(ctx) {
 		return t
 	}

@@ -30,10 +30,11 @@ type codecConn struct {
 	grpc.ClientConnInterface
 	codec Codec
 
-	// decodes makes the connection decode responses too. Data that cannot be decoded is left
-	// unchanged, and the error is lost. The Client's methods that read tasks need that error, so they
-	// use a connection without decodes, and decode the data themselves (Client.task).
-	decodes bool
+	// decodesResponses makes the connection decode responses too. Data that cannot be decoded is
+	// left unchanged, and the error is lost. The Client's methods that read tasks need that error,
+	// so they use a connection without decodesResponses, and decode the data themselves
+	// (Client.task).
+	decodesResponses bool
 }
 
 // withCodec returns the pool wrapped in the configured codec. An empty keyring, which is the
@@ -46,7 +47,7 @@ func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
 	if keys, ok := p.config.Codec.(*keyring.Keyring); ok && keys.IsEmpty() {
 		return namedConn{p, p}
 	}
-	encoding := &codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}
+	encoding := &codecConn{ClientConnInterface: p, codec: p.config.Codec, decodesResponses: decodes}
 	return namedConn{encoding, p}
 }
 
@@ -64,7 +65,7 @@ func (c *codecConn) Invoke(
 	if err := c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...); err != nil {
 		return err
 	}
-	if c.decodes && !isAsStored(ctx) {
+	if c.decodesResponses && !isAsStored(ctx) {
 		c.decodeResponse(ctx, reply)
 	}
 	return nil
@@ -75,31 +76,31 @@ func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 	switch req := args.(type) {
 	case *rowlockv1.EnqueueRequest:
 		req = proto.CloneOf(req)
-		return req, c.newTasks(ctx, req.GetTasks()...)
+		return req, c.encodeNewTasks(ctx, req.GetTasks()...)
 	case *rowlockv1.EnqueueGraphRequest:
 		req = proto.CloneOf(req)
-		return req, c.newTasks(ctx, req.GetTasks()...)
+		return req, c.encodeNewTasks(ctx, req.GetTasks()...)
 	case *rowlockv1.CreateBatchRequest:
 		req = proto.CloneOf(req)
-		return req, c.newTasks(ctx, req.GetOnSuccess(), req.GetOnDeath(), req.GetOnComplete())
+		return req, c.encodeNewTasks(ctx, req.GetOnSuccess(), req.GetOnDeath(), req.GetOnComplete())
 	case *rowlockv1.PutScheduleRequest:
 		req = proto.CloneOf(req)
 		return req, errors.Join(
-			c.schedule(ctx, req.GetName(), scheduleTasks(req)),
-			c.schedule(ctx, req.GetName(), scheduleTasks(req.GetSchedule())),
+			c.encodeSchedule(ctx, req.GetName(), scheduleTasks(req)),
+			c.encodeSchedule(ctx, req.GetName(), scheduleTasks(req.GetSchedule())),
 		)
 	case *rowlockv1.CorrectTasksRequest:
 		req = proto.CloneOf(req)
-		return req, c.corrections(ctx, req.GetCorrections())
+		return req, c.encodeCorrections(ctx, req.GetCorrections())
 	case *rowlockv1.EditTasksRequest:
 		req = proto.CloneOf(req)
-		return req, c.corrections(ctx, req.GetCorrections())
+		return req, c.encodeCorrections(ctx, req.GetCorrections())
 	case *rowlockv1.ImportTasksRequest:
 		req = proto.CloneOf(req)
-		return req, c.imports(ctx, req.GetTasks())
+		return req, c.encodeImports(ctx, req.GetTasks())
 	case *rowlockv1.WriteOutputRequest:
 		req = proto.CloneOf(req)
-		if err := c.outputChunks(ctx, req); err != nil {
+		if err := c.encodeOutputChunks(ctx, req); err != nil {
 			return nil, err
 		}
 		return req, nil
@@ -120,16 +121,19 @@ func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 		return req, c.journalWrites(ctx, req.GetWrites())
 	case *rowlockv1.ExchangeRequest:
 		req = proto.CloneOf(req)
-		return req, c.outcomes(ctx, req.GetOutcomes())
+		return req, c.encodeOutcomes(ctx, req.GetOutcomes())
 	case *rowlockv1.CompleteRequest:
 		req = proto.CloneOf(req)
-		return req, c.result(ctx, req)
+		return req, c.encodeResult(ctx, req)
 	}
 	return args, nil
 }
 
-// outputChunks encodes each chunk of task output in a request.
-func (c *codecConn) outputChunks(ctx context.Context, req *rowlockv1.WriteOutputRequest) (err error) {
+// encodeOutputChunks encodes each chunk of task output in a request.
+func (c *codecConn) encodeOutputChunks(
+	ctx context.Context,
+	req *rowlockv1.WriteOutputRequest,
+) (err error) {
 	for _, chunk := range req.GetChunks() {
 		subject := OutputSubject(chunk.GetTaskId())
 		chunk.Data, err = encodeData(ctx, c.codec, subject, chunk.GetData())
@@ -140,8 +144,8 @@ func (c *codecConn) outputChunks(ctx context.Context, req *rowlockv1.WriteOutput
 	return nil
 }
 
-// result encodes the result in a request that completes a task.
-func (c *codecConn) result(ctx context.Context, req *rowlockv1.CompleteRequest) (err error) {
+// encodeResult encodes the result in a request that completes a task.
+func (c *codecConn) encodeResult(ctx context.Context, req *rowlockv1.CompleteRequest) (err error) {
 	req.Result, err = plainBytes("result", req.GetResult(), req.GetResultJson())
 	if err != nil {
 		return err
@@ -151,13 +155,13 @@ func (c *codecConn) result(ctx context.Context, req *rowlockv1.CompleteRequest) 
 	return err
 }
 
-// newTasks encodes the payloads of new tasks. It skips nil tasks.
-func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
+// encodeNewTasks encodes the payloads of new tasks. It skips nil tasks.
+func (c *codecConn) encodeNewTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
 	for _, task := range tasks {
 		if task == nil {
 			continue
 		}
-		if err := plainPayload(task); err != nil {
+		if err := serializePayload(task); err != nil {
 			return err
 		}
 		if err := encodePayload(ctx, c.codec, task); err != nil {
@@ -167,8 +171,8 @@ func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) e
 	return nil
 }
 
-// outcomes encodes the results of completed tasks.
-func (c *codecConn) outcomes(ctx context.Context, outcomes []*rowlockv1.Outcome) error {
+// encodeOutcomes encodes the results of completed tasks.
+func (c *codecConn) encodeOutcomes(ctx context.Context, outcomes []*rowlockv1.Outcome) error {
 	for _, outcome := range outcomes {
 		result, err := plainBytes("completed", outcome.GetCompleted(), outcome.GetCompletedJson())
 		if err == nil && len(result) > 0 {
@@ -182,8 +186,8 @@ func (c *codecConn) outcomes(ctx context.Context, outcomes []*rowlockv1.Outcome)
 	return nil
 }
 
-// plainPayload converts a task's PayloadJson to Payload.
-func plainPayload(task *rowlockv1.NewTask) (err error) {
+// serializePayload converts a task's PayloadJson to Payload.
+func serializePayload(task *rowlockv1.NewTask) (err error) {
 	task.Payload, err = plainBytes("payload", task.GetPayload(), task.GetPayloadJson())
 	task.PayloadJson = nil
 	return err
@@ -230,20 +234,25 @@ func scheduleTasks(schedule interface {
 	return append(tasks, batch.GetTasks()...)
 }
 
-// schedule encodes the payloads of a schedule's tasks, in place. It refuses a payload whose
+// encodeSchedule encodes the payloads of a schedule's tasks, in place. It refuses a payload whose
 // placeholders the servers could no longer expand.
 //
 // A codec that encrypts with a random nonce produces different bytes each time, so putting an
 // unchanged schedule again would look like a change to the servers. To prevent that, a payload that
 // the stored schedule already has keeps its stored encoding.
-func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
-	plain := make([][]byte, len(tasks)) // the original payloads, for the tasks that are encoded here
+func (c *codecConn) encodeSchedule(
+	ctx context.Context,
+	name string,
+	tasks []*rowlockv1.NewTask,
+) error {
+	// plain has the original payloads of the tasks that are encoded here.
+	plain := make([][]byte, len(tasks))
 	encodedAny := false
 	for i, task := range tasks {
 		if task == nil {
 			continue
 		}
-		if err := plainPayload(task); err != nil {
+		if err := serializePayload(task); err != nil {
 			return err
 		}
 
@@ -297,7 +306,8 @@ func (c *codecConn) reuseStoredPayloads(
 			continue
 		}
 
-		decoded, err := decodeData(ctx, c.codec, PayloadSubject(task.GetKind()), stored.GetPayload())
+		subject := PayloadSubject(task.GetKind())
+		decoded, err := decodeData(ctx, c.codec, subject, stored.GetPayload())
 		unchanged := err == nil && bytes.Equal(decoded, plain[i])
 		if unchanged && c.hiddenPlaceholder(ctx, stored, plain[i]) == "" {
 			task.Payload = stored.GetPayload()
@@ -334,9 +344,12 @@ func (c *codecConn) hiddenPlaceholder(
 	return ""
 }
 
-// corrections encodes the new payloads of existing tasks. The subject of a payload contains the
-// task's kind, which a correction does not include, so each task is fetched from the servers.
-func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Correction) error {
+// encodeCorrections encodes the new payloads of existing tasks. The subject of a payload contains
+// the task's kind, which a correction does not include, so each task is fetched from the servers.
+func (c *codecConn) encodeCorrections(
+	ctx context.Context,
+	corrections []*rowlockv1.Correction,
+) error {
 	for _, correction := range corrections {
 		plain, err := plainBytes("payload", correction.GetPayload(), correction.GetPayloadJson())
 		if err != nil {
@@ -365,10 +378,10 @@ func (c *codecConn) corrections(ctx context.Context, corrections []*rowlockv1.Co
 	return nil
 }
 
-// imports encodes the payloads, results and journal values of imported tasks. It checks each field
-// first, so that nothing is encoded twice: an export may contain the data as it was stored, or as a
-// client has decoded it.
-func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
+// encodeImports encodes the payloads, results and journal values of imported tasks. It checks each
+// field first, so that nothing is encoded twice: an export may contain the data as it was stored,
+// or as a client has decoded it.
+func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	type field struct {
 		subject string
 		data    *[]byte
@@ -406,22 +419,22 @@ func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error 
 func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	switch resp := reply.(type) {
 	case *rowlockv1.GetTaskResponse:
-		c.tasks(ctx, resp.GetTask())
+		c.decodeTasks(ctx, resp.GetTask())
 	case *rowlockv1.ListTasksResponse:
-		c.tasks(ctx, resp.GetTasks()...)
+		c.decodeTasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.SearchTasksResponse:
-		c.tasks(ctx, resp.GetTasks()...)
+		c.decodeTasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.ExplainTaskResponse:
-		c.tasks(ctx, resp.GetTask())
+		c.decodeTasks(ctx, resp.GetTask())
 	case *rowlockv1.WaitTaskResponse:
-		c.tasks(ctx, resp.GetTask())
+		c.decodeTasks(ctx, resp.GetTask())
 		c.entries(ctx, resp.GetCheckpoint())
 	case *rowlockv1.GetWorkerResponse:
-		c.tasks(ctx, resp.GetTasks()...)
+		c.decodeTasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.GetWorkflowResponse:
-		c.tasks(ctx, resp.GetTasks()...)
+		c.decodeTasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.CountOperationResponse:
-		c.tasks(ctx, resp.GetExamples()...)
+		c.decodeTasks(ctx, resp.GetExamples()...)
 	case *rowlockv1.GetOutputResponse:
 		for _, chunk := range resp.GetChunks() {
 			subject := OutputSubject(chunk.GetTaskId())
@@ -445,20 +458,20 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 			c.entries(ctx, result.GetCandidates()...)
 		}
 	case *rowlockv1.LeaseResponse:
-		c.leased(ctx, resp.GetTasks())
+		c.decodeLeasedTasks(ctx, resp.GetTasks())
 	case *rowlockv1.ExchangeResponse:
-		c.leased(ctx, resp.GetTasks())
+		c.decodeLeasedTasks(ctx, resp.GetTasks())
 	case *rowlockv1.PutScheduleResponse:
-		c.templates(ctx, resp.GetSchedule())
+		c.decodeSchedules(ctx, resp.GetSchedule())
 	case *rowlockv1.GetScheduleResponse:
-		c.templates(ctx, resp.GetSchedule())
+		c.decodeSchedules(ctx, resp.GetSchedule())
 	case *rowlockv1.ListSchedulesResponse:
-		c.templates(ctx, resp.GetSchedules()...)
+		c.decodeSchedules(ctx, resp.GetSchedules()...)
 	}
 }
 
-// tasks decodes the payloads, results and journals of tasks. It skips nil tasks.
-func (c *codecConn) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
+// decodeTasks decodes the payloads, results and journals of tasks. It skips nil tasks.
+func (c *codecConn) decodeTasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	for _, task := range tasks {
 		if task != nil {
 			task.Payload, _ = decodeData(ctx, c.codec, subjectOf(task), task.GetPayload())
@@ -468,8 +481,9 @@ func (c *codecConn) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	}
 }
 
-// leased decodes the payloads and journals of leased tasks, and the results of their parents.
-func (c *codecConn) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
+// decodeLeasedTasks decodes the payloads and journals of leased tasks, and the results of their
+// parents.
+func (c *codecConn) decodeLeasedTasks(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
 	for _, task := range tasks {
 		subject := PayloadSubject(task.GetKind())
 		task.Payload, _ = decodeData(ctx, c.codec, subject, task.GetPayload())
@@ -482,8 +496,8 @@ func (c *codecConn) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
 	}
 }
 
-// templates decodes the payloads of the tasks that schedules enqueue.
-func (c *codecConn) templates(ctx context.Context, schedules ...*rowlockv1.Schedule) {
+// decodeSchedules decodes the payloads of the tasks that schedules enqueue.
+func (c *codecConn) decodeSchedules(ctx context.Context, schedules ...*rowlockv1.Schedule) {
 	for _, schedule := range schedules {
 		for _, task := range scheduleTasks(schedule) {
 			if task == nil {

@@ -73,7 +73,7 @@ func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int)
 // TestCodecCoversTheAPI checks that every unary method has the payloads and results in its request encoded, and those in its response
 // decoded.
 func TestCodecCoversTheAPI(t *testing.T) {
-	c := &codecConn{ClientConnInterface: silentConn{}, codec: marking{}, decodes: true}
+	c := &codecConn{ClientConnInterface: silentConn{}, codec: marking{}, decodesResponses: true}
 	requests, answers := 0, 0
 	message := func(d protoreflect.MessageDescriptor) proto.Message {
 		kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())

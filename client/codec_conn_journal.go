@@ -17,7 +17,7 @@ func (c *codecConn) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) 
 	if r.Payload, err = encodeData(ctx, c.codec, subject, plain); err != nil {
 		return err
 	}
-	return c.newTasks(ctx, r.GetStart())
+	return c.encodeNewTasks(ctx, r.GetStart())
 }
 
 // stepResult encodes a supplied result as a worker encodes the step's own.
@@ -46,7 +46,7 @@ func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.Journ
 		if w.ErrorDetail, err = encodeData(ctx, c.codec, subject, w.GetErrorDetail()); err != nil {
 			return err
 		}
-		if err := c.newTasks(ctx, w.GetChild()); err != nil {
+		if err := c.encodeNewTasks(ctx, w.GetChild()); err != nil {
 			return err
 		}
 	}

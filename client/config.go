@@ -23,11 +23,11 @@ const DefaultAddr = "127.0.0.1:7300"
 
 // Defaults and limits of Config.
 const (
-	defaultPort     = "7300"
-	defaultRetryFor = 30 * time.Second
-	defaultAttempt  = 10 * time.Second
-	defaultInFlight = 4
-	maxInFlight     = 16
+	defaultPort           = "7300"
+	defaultRetryFor       = 30 * time.Second
+	defaultAttemptTimeout = 10 * time.Second
+	defaultInFlight       = 4
+	maxInFlight           = 16
 )
 
 // Config configures a Client. The zero value connects to a server on the local machine.
@@ -114,7 +114,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.RetryFor = defaultRetryFor
 	}
 	if c.AttemptTimeout == 0 {
-		c.AttemptTimeout = defaultAttempt
+		c.AttemptTimeout = defaultAttemptTimeout
 	}
 	if c.AttemptTimeout < 0 {
 		return c, fmt.Errorf("client: AttemptTimeout is %v, want more than 0", c.AttemptTimeout)
@@ -172,17 +172,20 @@ func completeAddr(addr string) (string, error) {
 // each request, so a rotated token takes effect immediately. Tokens require TLS unless
 // allowPlaintext is true.
 func Token(token func() (string, error), allowPlaintext bool) *TokenCredentials {
-	return &TokenCredentials{token: token, plaintext: allowPlaintext}
+	return &TokenCredentials{token: token, allowPlaintext: allowPlaintext}
 }
 
 // TokenCredentials implements gRPC's credentials.PerRPCCredentials.
 type TokenCredentials struct {
-	token     func() (string, error)
-	plaintext bool // the token may be sent without TLS
+	token          func() (string, error)
+	allowPlaintext bool // the token may be sent without TLS
 }
 
 // GetRequestMetadata returns the authorization header.
-func (t *TokenCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+func (t *TokenCredentials) GetRequestMetadata(
+	context.Context,
+	...string,
+) (map[string]string, error) {
 	header, err := t.header()
 	if err != nil {
 		return nil, err
@@ -197,4 +200,4 @@ func (t *TokenCredentials) header() (string, error) {
 }
 
 // RequireTransportSecurity reports whether the token may only be sent over TLS.
-func (t *TokenCredentials) RequireTransportSecurity() bool { return !t.plaintext }
+func (t *TokenCredentials) RequireTransportSecurity() bool { return !t.allowPlaintext }

@@ -74,7 +74,8 @@ func (h ScheduleHealth) MarshalJSON() ([]byte, error) {
 
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
 type ScheduleRun struct {
-	NominalAt time.Time `json:"nominal_at,omitzero"` // the scheduled time of the tick, without jitter
+	// NominalAt is the scheduled time of the tick, without jitter.
+	NominalAt time.Time `json:"nominal_at,omitzero"`
 
 	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and
 	// skipped or missed for a series.
@@ -114,7 +115,7 @@ func SucceedWithin(d time.Duration) ScheduleOption {
 func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true}
-		return s.page(ctx, req)
+		return s.fetchPage(ctx, req)
 	})
 }
 
@@ -124,7 +125,12 @@ func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*Sche
 // The argument seen is the LatestProblemAt of the health that you read. If the schedule has had
 // another problem since then, the call fails with an error whose Reason is failed_again, so that
 // you do not acknowledge a problem that you have not seen.
-func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time, reason string) error {
+func (s Schedules) Acknowledge(
+	ctx context.Context,
+	name string,
+	seen time.Time,
+	reason string,
+) error {
 	req := &rowlockv1.AcknowledgeScheduleRequest{
 		Name:      name,
 		Reason:    reason,

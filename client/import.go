@@ -125,7 +125,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 		for _, t := range tasks {
 			p := t.proto()
 			size += proto.Size(p) + 8
-			if len(req.Tasks) == maxChange || len(req.Tasks) > 0 && size > maxImportBytes {
+			if len(req.Tasks) == maxTasksPerChange || len(req.Tasks) > 0 && size > maxImportBytes {
 				break
 			}
 			req.Tasks = append(req.Tasks, p)
@@ -157,7 +157,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 // proto converts the task to the API's form, without the fields that an import ignores.
 func (t *TaskInfo) proto() *rowlockv1.Task {
 	p := convert[rowlockv1.Task](t)
-	p.Journal = t.journal()
+	p.Journal = t.journalProto()
 	p.HeartbeatAt = nil
 	p.NominalAt = nil
 	p.Progress = nil

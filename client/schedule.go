@@ -334,7 +334,8 @@ func (s Schedules) put(
 // warn logs the server's warnings about a schedule.
 func (s Schedules) warn(ctx context.Context, name string, warnings ...string) {
 	for _, warning := range warnings {
-		s.logger.WarnContext(ctx, "a schedule needs attention", "schedule", name, "warning", warning)
+		s.logger.WarnContext(ctx, "a schedule needs attention",
+			"schedule", name, "warning", warning)
 	}
 }
 
@@ -352,11 +353,11 @@ func (s Schedules) Page(
 	limit int,
 ) ([]*ScheduleInfo, string, error) {
 	req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)}
-	return s.page(ctx, req)
+	return s.fetchPage(ctx, req)
 }
 
-// page returns the schedules that a request selects, and the next cursor.
-func (s Schedules) page(
+// fetchPage returns the schedules that a request selects, and the next cursor.
+func (s Schedules) fetchPage(
 	ctx context.Context,
 	req *rowlockv1.ListSchedulesRequest,
 ) ([]*ScheduleInfo, string, error) {
@@ -393,7 +394,7 @@ func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) err
 func (s Schedules) Paused(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true}
-		page, next, err := s.page(ctx, req)
+		page, next, err := s.fetchPage(ctx, req)
 
 		// Older servers ignore the request's Paused field and return all schedules.
 		page = slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused })
@@ -442,7 +443,11 @@ type Backfilled struct {
 // Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the
 // overlap policy. It returns one result per tick, oldest first, and a PartialError if any task was
 // refused.
-func (s Schedules) Backfill(ctx context.Context, name string, backfill Backfill) ([]Backfilled, error) {
+func (s Schedules) Backfill(
+	ctx context.Context,
+	name string,
+	backfill Backfill,
+) ([]Backfilled, error) {
 	to := backfill.To
 	if to.IsZero() {
 		to = time.Now()

@@ -29,7 +29,7 @@ type SignalReceipt struct {
 // payload is sent unchanged, nil is an empty payload, and any other value is sent as JSON. The
 // error is ErrSignalTooLate if the wait has timed out or the task has finished.
 func (c *Client) Signal(ctx context.Context, id, name string, payload any) (SignalReceipt, error) {
-	return c.signal(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: name}, payload)
+	return c.sendSignal(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: name}, payload)
 }
 
 // SignalByKey is like Signal, for the task that holds a unique key in a queue.
@@ -39,11 +39,11 @@ func (c *Client) SignalByKey(
 	payload any,
 ) (SignalReceipt, error) {
 	req := &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: name}
-	return c.signal(ctx, req, payload)
+	return c.sendSignal(ctx, req, payload)
 }
 
-// signal adds the payload and a request ID to req, and sends it.
-func (c *Client) signal(
+// sendSignal adds the payload and a request ID to req, and sends it.
+func (c *Client) sendSignal(
 	ctx context.Context,
 	req *rowlockv1.SignalTaskRequest,
 	payload any,
@@ -71,14 +71,17 @@ func MessageID(id string) SendOption {
 
 // Send appends a message to one of a task's mailboxes, from which steps.Receive takes them in
 // order. The payload is as for Signal. The error is ErrMailboxFull if the task has too many
-// unreceived messages, and ErrSignalTooLate if it has finished. It requires feature level 6.
+// unreceived messages, and ErrSignalTooLate if it has finished. It requires feature level 6. The
+// feature level is a number that says which features a cluster has turned on; see
+// docs/reference/upgrades.md.
 func (c *Client) Send(
 	ctx context.Context,
 	id, mailbox string,
 	payload any,
 	options ...SendOption,
 ) (SignalReceipt, error) {
-	return c.send(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: mailbox}, payload, options)
+	req := &rowlockv1.SignalTaskRequest{TaskId: id, Name: mailbox}
+	return c.sendMessage(ctx, req, payload, options)
 }
 
 // SendByKey is like Send, for the task that holds a unique key in a queue.
@@ -89,7 +92,7 @@ func (c *Client) SendByKey(
 	options ...SendOption,
 ) (SignalReceipt, error) {
 	req := &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: mailbox}
-	return c.send(ctx, req, payload, options)
+	return c.sendMessage(ctx, req, payload, options)
 }
 
 // SendOrStart is like Send, for the task that holds the unique key of start, which must have the
@@ -117,7 +120,8 @@ func (c *Client) SendOrStart(
 			return nil, err
 		}
 		if task.GetUniqueKey() == "" {
-			return nil, refuse("SendOrStart finds the task by its unique key: add the option Unique")
+			return nil, refuse(
+				"SendOrStart finds the task by its unique key: add the option Unique")
 		}
 
 		setAddedBy(ctx, task)
@@ -127,7 +131,7 @@ func (c *Client) SendOrStart(
 			Name:      mailbox,
 			Start:     task,
 		}
-		receipt, err = c.send(ctx, req, payload, options)
+		receipt, err = c.sendMessage(ctx, req, payload, options)
 		existing := err == nil && !receipt.Started
 		return []Receipt{{ID: receipt.TaskID, Existing: existing, Err: err}}, err
 	}
@@ -136,8 +140,8 @@ func (c *Client) SendOrStart(
 	return receipt, err
 }
 
-// send sends req as a message, which is a signal with a message ID.
-func (c *Client) send(
+// sendMessage sends req as a message, which is a signal with a message ID.
+func (c *Client) sendMessage(
 	ctx context.Context,
 	req *rowlockv1.SignalTaskRequest,
 	payload any,
@@ -151,5 +155,5 @@ func (c *Client) send(
 		option(req)
 	}
 	req.MessageId = cmp.Or(req.GetMessageId(), requestID(ctx))
-	return c.signal(ctx, req, payload)
+	return c.sendSignal(ctx, req, payload)
 }

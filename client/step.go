@@ -134,8 +134,8 @@ func (s Step) Decode(value any) error {
 // StepOf converts a journal entry of the API, without decoding its value.
 func StepOf(entry *rowlockv1.JournalEntry) Step { return *convert[Step](entry) }
 
-// journal returns the task's journal for an import, or nil if it has none.
-func (t *TaskInfo) journal() *rowlockv1.Journal {
+// journalProto returns the task's journal for an import, or nil if it has none.
+func (t *TaskInfo) journalProto() *rowlockv1.Journal {
 	if t.StepCount == 0 && len(t.Steps)+len(t.Iterations)+len(t.MessageDigests) == 0 {
 		return nil
 	}
@@ -170,8 +170,8 @@ func EntrySubject(entry *rowlockv1.JournalEntry) string {
 	return entry.GetKind().String() + ":" + entry.GetName()
 }
 
-// steps converts a page of a journal and decodes its values.
-func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []Step) {
+// decodeSteps converts a page of a journal and decodes its values.
+func (c *Client) decodeSteps(ctx context.Context, page *rowlockv1.Journal) (steps []Step) {
 	for _, entry := range page.GetEntries() {
 		step := StepOf(entry)
 		if !isAsStored(ctx) && usesCodec(entry) {
@@ -207,7 +207,7 @@ func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([
 			return nil, err
 		}
 
-		page := c.steps(ctx, resp.GetJournal())
+		page := c.decodeSteps(ctx, resp.GetJournal())
 		all = append(all, page...)
 		if !resp.GetJournal().GetMore() || len(page) == 0 {
 			return all, nil

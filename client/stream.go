@@ -55,7 +55,10 @@ type StreamEvent struct {
 // It stops after the first error, which is ErrNotFound if the task does not exist or is deleted. If
 // the step will have no result, the error is an *Error with the Reason step_failed, step_cancelled,
 // step_forgotten, task_ended or value_omitted.
-func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*StreamEvent, error] {
+func (c *Client) Stream(
+	ctx context.Context,
+	id, step, after string,
+) iter.Seq2[*StreamEvent, error] {
 	return func(yield func(*StreamEvent, error) bool) {
 		req := &rowlockv1.ReadStreamRequest{
 			TaskId:      id,
@@ -74,7 +77,7 @@ func (c *Client) Stream(ctx context.Context, id, step, after string) iter.Seq2[*
 			}
 
 			for _, raw := range resp.GetEvents() {
-				event, err := c.streamEvent(ctx, resp.GetTaskId(), raw)
+				event, err := c.decodeStreamEvent(ctx, resp.GetTaskId(), raw)
 				more := yield(event, err)
 				if !more || err != nil || event.Type == StreamResult {
 					return
@@ -102,8 +105,8 @@ func (c *Client) readStream(
 	return resp, err
 }
 
-// streamEvent converts an event from the API, and decodes its text or result.
-func (c *Client) streamEvent(
+// decodeStreamEvent converts an event from the API, and decodes its text or result.
+func (c *Client) decodeStreamEvent(
 	ctx context.Context,
 	taskID string,
 	raw *rowlockv1.StreamEvent,
@@ -117,7 +120,7 @@ func (c *Client) streamEvent(
 	event.Text = strings.ToValidUTF8(string(text), "\uFFFD")
 	if raw.GetEntry() != nil {
 		page := &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{raw.GetEntry()}}
-		event.Result = c.steps(ctx, page)[0]
+		event.Result = c.decodeSteps(ctx, page)[0]
 		err = event.Result.ValueErr
 	}
 
@@ -140,11 +143,12 @@ func (c *Client) pollResult(
 		return nil, err
 	}
 	if task.Redacted {
-		return nil, fmt.Errorf("%w: reading the steps of task %s requires the reader role on queue %q",
+		return nil, fmt.Errorf(
+			"%w: reading the steps of task %s requires the reader role on queue %q",
 			ErrDenied, task.ID, task.Queue)
 	}
 
-	// The values stay as stored, because streamEvent decodes them.
+	// The values stay as stored, because decodeStreamEvent decodes them.
 	entries, err := c.Steps(AsStored(ctx), task.ID)
 	if err != nil {
 		return nil, err
@@ -160,7 +164,9 @@ func resultResponse(
 	entries []Step,
 ) (*rowlockv1.ReadStreamResponse, error) {
 	var step Step // zero if the journal does not have it
-	isRequested := func(entry Step) bool { return entry.Kind == "step" && entry.Name == req.GetStep() }
+	isRequested := func(entry Step) bool {
+		return entry.Kind == "step" && entry.Name == req.GetStep()
+	}
 	if i := slices.IndexFunc(entries, isRequested); i >= 0 {
 		step = entries[i]
 	}
@@ -173,7 +179,8 @@ func resultResponse(
 		namesBackoff := entry.Kind == "sleep" && entry.Name == step.Name+protocol.RetrySuffix
 		return namesBackoff && (entry.Backoff == nil || *entry.Backoff)
 	})
-	final := !hasBackoff && !step.Reopened && (!step.Provisional || step.ByOperator)
+	taskRetryReopens := step.Provisional && !step.ByOperator
+	final := !hasBackoff && !step.Reopened && !taskRetryReopens
 
 	noResult := func(reason, why string) error {
 		message := fmt.Sprintf("step %q of task %s has no result: %s", req.GetStep(), task.ID, why)

@@ -72,7 +72,7 @@ type TaskInfo struct {
 	RetryCount      int    `json:"retry_count"`   // the number of failed attempts
 	WorkerDeaths    int    `json:"worker_deaths"` // the workers that died while running the task
 	MaxWorkerDeaths int    `json:"max_worker_deaths"`
-	WorkerID        string `json:"worker_id,omitempty"` // the worker that holds or last held the lease
+	WorkerID        string `json:"worker_id,omitempty"` // the current or last holder of the lease
 
 	// EnqueuedAt is when the task was accepted.
 	EnqueuedAt time.Time `json:"enqueued_at,omitzero"`
@@ -349,8 +349,8 @@ func seconds(s float64) time.Duration {
 	return time.Duration(min(math.Round(s*1e6), maxMicros)) * time.Microsecond
 }
 
-// at converts a protobuf timestamp to a time. It returns the zero time for nil.
-func at(t *timestamppb.Timestamp) time.Time {
+// timeOf converts a protobuf timestamp to a time. It returns the zero time for nil.
+func timeOf(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}
 	}

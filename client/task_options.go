@@ -304,13 +304,13 @@ type Dependency struct {
 
 // DependsOnFailure runs the task only if all given tasks fail, for example to compensate for them.
 // If one of them completes, the task is cancelled, as described for [OnFailure].
-func DependsOnFailure(ids ...string) Option { return dependencies(OnFailure, ids) }
+func DependsOnFailure(ids ...string) Option { return dependOnIDs(OnFailure, ids) }
 
 // DependsOnEnd runs the task after all given tasks finish, whatever their outcome.
-func DependsOnEnd(ids ...string) Option { return dependencies(OnEnd, ids) }
+func DependsOnEnd(ids ...string) Option { return dependOnIDs(OnEnd, ids) }
 
-// dependencies returns an option that adds parents by their task IDs.
-func dependencies(when When, ids []string) Option {
+// dependOnIDs returns an option that adds parents by their task IDs.
+func dependOnIDs(when When, ids []string) Option {
 	ids = slices.Clone(ids)
 	return func(t *rowlockv1.NewTask) {
 		for _, id := range ids {
@@ -327,18 +327,18 @@ func CancelOnParentFailure() Option {
 }
 
 // After runs a task in a graph after the named tasks of the same graph complete.
-func After(refs ...string) Option { return members(OnSuccess, refs) }
+func After(refs ...string) Option { return dependOnRefs(OnSuccess, refs) }
 
 // AfterFailure runs a task in a graph only if the named tasks of the same graph fail. If one of
 // them completes, the task is cancelled, as described for [OnFailure].
-func AfterFailure(refs ...string) Option { return members(OnFailure, refs) }
+func AfterFailure(refs ...string) Option { return dependOnRefs(OnFailure, refs) }
 
 // AfterEnd runs a task in a graph after the named tasks of the same graph finish, whatever their
 // outcome.
-func AfterEnd(refs ...string) Option { return members(OnEnd, refs) }
+func AfterEnd(refs ...string) Option { return dependOnRefs(OnEnd, refs) }
 
-// members returns an option that adds parents by their names in the task's graph.
-func members(when When, refs []string) Option {
+// dependOnRefs returns an option that adds parents by their names in the task's graph.
+func dependOnRefs(when When, refs []string) Option {
 	refs = slices.Clone(refs)
 	return func(t *rowlockv1.NewTask) {
 		for _, ref := range refs {

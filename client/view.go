@@ -9,7 +9,7 @@ import (
 
 // rules are what package view needs to convert between the API's messages and this package's structs.
 var rules = view.NewRules(
-	view.Convert(at), view.Convert(stampOf), view.Convert(seconds), view.Convert(time.Duration.Seconds),
+	view.Convert(timeOf), view.Convert(stampOf), view.Convert(seconds), view.Convert(time.Duration.Seconds),
 	view.Convert(bounded), view.Convert(stateOf), view.Convert(holdTargetOf),
 	view.Convert(fairnessOf), view.Convert(Fairness.proto),
 	view.Convert(breakerModeOf), view.Convert(BreakerMode.proto),

@@ -79,7 +79,7 @@ func (c *Client) WaitForCheckpoint(ctx context.Context, id, name string, after i
 	case resp.GetCheckpoint() == nil:
 		return Step{}, fmt.Errorf("%w %q: task %s is %s", ErrTaskEnded, name, id, resp.GetTask().GetState())
 	}
-	return c.steps(ctx, &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{resp.GetCheckpoint()}})[0], nil
+	return c.decodeSteps(ctx, &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{resp.GetCheckpoint()}})[0], nil
 }
 
 // poll calls get until it fails or done returns true, backing off to once a second.

@@ -36,7 +36,7 @@ const bufferSize = 1 << 20
 func NewMemory(tb TB) *Memory {
 	tb.Helper()
 	m := &Memory{tb: tb, listener: bufconn.Listen(bufferSize), store: newStore()}
-	server := grpc.NewServer(grpc.UnaryInterceptor(screen), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+	server := grpc.NewServer(grpc.UnaryInterceptor(screenRequest), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(stream)
 		return unimplemented(method)
 	}))

@@ -18,14 +18,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// accepted lists what a Memory, the in-memory fake of the servers, supports. Each key is the name
-// of a request or of a message inside one, and its value lists the supported fields, separated by
-// white space.
+// acceptedFields lists what a Memory, the in-memory fake of the servers, supports. Each key is the
+// name of a request or of a message inside one, and its value lists the supported fields, separated
+// by white space.
 //
 // Other requests and fields are refused, so that a test cannot pass because an option was silently
 // ignored. A Memory runs no tasks, so the options that control attempts and dispatch are only
 // stored.
-var accepted = map[protoreflect.Name]string{
+var acceptedFields = map[protoreflect.Name]string{
 	"OpenProducerRequest": "name",
 	"EnqueueRequest":      "tasks producer_id sequence acked_below request_id first_sent_at",
 	"GetTaskRequest":      "id queue unique_key stale omit_payload",
@@ -48,32 +48,32 @@ var accepted = map[protoreflect.Name]string{
 	"Dependency":     "task_id ref when",
 }
 
-// screen is a server interceptor that refuses the requests and fields that are not accepted or not
-// valid.
-func screen(
+// screenRequest is a server interceptor that refuses the requests and fields that are not accepted
+// or not valid.
+func screenRequest(
 	ctx context.Context,
 	req any,
 	info *grpc.UnaryServerInfo,
 	handler grpc.UnaryHandler,
 ) (any, error) {
 	msg, ok := req.(proto.Message)
-	if !ok || accepted[msg.ProtoReflect().Descriptor().Name()] == "" {
+	if !ok || acceptedFields[msg.ProtoReflect().Descriptor().Name()] == "" {
 		return nil, unimplemented(info.FullMethod)
 	}
 	if name := refusedField(msg.ProtoReflect()); name != "" {
 		return nil, unimplemented(fmt.Sprintf("the field %s of %s", name, info.FullMethod))
 	}
-	if err := validate(req); err != nil {
+	if err := validateRequest(req); err != nil {
 		return nil, fault.Status(err).Err()
 	}
 	return handler(ctx, req)
 }
 
 // refusedField returns the name of a field that is set in msg, or in a message inside it, and is
-// not accepted. It returns "" if there is none. A message without an entry in accepted, such as a
-// timestamp, may have any fields.
+// not accepted. It returns "" if there is none. A message without an entry in acceptedFields, such
+// as a timestamp, may have any fields.
 func refusedField(msg protoreflect.Message) (refused protoreflect.Name) {
-	fields, listed := accepted[msg.Descriptor().Name()]
+	fields, listed := acceptedFields[msg.Descriptor().Name()]
 	if !listed {
 		return ""
 	}
@@ -103,8 +103,8 @@ func unimplemented(what string) error {
 		what))
 }
 
-// validate checks a request with the servers' code and their default limits.
-func validate(req any) (err error) {
+// validateRequest checks a request with the servers' code and their default limits.
+func validateRequest(req any) (err error) {
 	if r, ok := req.(interface{ GetRequestId() string }); ok {
 		if err := message.CheckRequestID(r.GetRequestId()); err != nil {
 			return err

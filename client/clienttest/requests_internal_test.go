@@ -18,7 +18,7 @@ func TestEveryFieldIsModelledOrRefused(t *testing.T) {
 	refused := map[protoreflect.Name]string{
 		"NewTask": "payload_json", "SignalTaskRequest": "payload_json", "ListStepsRequest": "after", "EnqueueRequest": "digest",
 	}
-	for name, fields := range accepted {
+	for name, fields := range acceptedFields {
 		message, err := protoregistry.GlobalTypes.FindMessageByName("rowlock.v1." + protoreflect.FullName(name))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -36,7 +36,7 @@ func TestEveryFieldIsModelledOrRefused(t *testing.T) {
 
 func TestARefusedFieldIsNamed(t *testing.T) {
 	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{{Queue: "q"}, {Queue: "q", PayloadJson: structpb.NewBoolValue(true)}}}
-	_, err := screen(t.Context(), req, &grpc.UnaryServerInfo{FullMethod: "Enqueue"}, nil)
+	_, err := screenRequest(t.Context(), req, &grpc.UnaryServerInfo{FullMethod: "Enqueue"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "the field payload_json of Enqueue") {
 		t.Errorf("got %v, want an error that names payload_json", err)
 	}

@@ -61,7 +61,12 @@ func Enqueue(ctx context.Context, tx Tx, args client.Args, options ...client.Opt
 }
 
 // Enqueue inserts a task into the table.
-func (t Table) Enqueue(ctx context.Context, tx Tx, args client.Args, options ...client.Option) error {
+func (t Table) Enqueue(
+	ctx context.Context,
+	tx Tx,
+	args client.Args,
+	options ...client.Option,
+) error {
 	return t.EnqueueMany(ctx, tx, []client.NewTask{{Args: args, Options: options}})
 }
 
@@ -88,11 +93,11 @@ func enqueue(ctx context.Context, table AnyTable, tx Tx, tasks []client.NewTask)
 
 // Statement returns the SQL statement that inserts tasks, and its single argument.
 func (t Table) Statement(tasks ...client.NewTask) (query, argument string, err error) {
-	return statement(t, tasks)
+	return buildStatement(t, tasks)
 }
 
-// statement implements Statement for all kinds of table.
-func statement(table AnyTable, tasks []client.NewTask) (query, argument string, err error) {
+// buildStatement implements Statement for all kinds of table.
+func buildStatement(table AnyTable, tasks []client.NewTask) (query, argument string, err error) {
 	// Each task must be validated with all its options applied, but the options are applied only
 	// inside json.Marshal. So each task gets one more option, which runs last and validates the
 	// finished task. The slices are copied, so that the caller's tasks do not keep that option.

@@ -24,7 +24,7 @@ func (t SQLiteTable) EnqueueMany(ctx context.Context, tx Tx, tasks []client.NewT
 
 // Statement returns the SQL statement that inserts tasks, and its single argument.
 func (t SQLiteTable) Statement(tasks ...client.NewTask) (query, argument string, err error) {
-	return statement(t, tasks)
+	return buildStatement(t, tasks)
 }
 
 func (t SQLiteTable) insert() string {

@@ -10,9 +10,9 @@ import (
 // needs. It holds a connection only during a statement or a transaction. It is not safe for
 // concurrent use.
 type database struct {
-	pool *sql.DB
-	tx   *sql.Tx            // nil outside a transaction
-	end  context.CancelFunc // cancels the context of tx, which aborts the transaction
+	pool     *sql.DB
+	tx       *sql.Tx            // nil outside a transaction
+	cancelTx context.CancelFunc // cancels the context of tx, which aborts the transaction
 }
 
 // Connect does nothing, because the pool connects on demand.
@@ -38,7 +38,7 @@ func (d *database) Query(
 	defer func() { err = errors.Join(err, rows.Close()) }()
 
 	for rows.Next() {
-		row, err := scan(rows)
+		row, err := scanRow(rows)
 		if err != nil {
 			return nil, err
 		}
@@ -47,8 +47,8 @@ func (d *database) Query(
 	return all, rows.Err()
 }
 
-// scan returns the columns of the current row as text. NULL is empty.
-func scan(rows *sql.Rows) ([]string, error) {
+// scanRow returns the columns of the current row as text. NULL is empty.
+func scanRow(rows *sql.Rows) ([]string, error) {
 	columns, err := rows.Columns()
 	if err != nil {
 		return nil, err
@@ -73,21 +73,21 @@ func scan(rows *sql.Rows) ([]string, error) {
 // transaction gets a context of its own. Begin and Commit must still be interruptible, so each
 // cancels the transaction's context if its own ctx is done before it returns.
 func (d *database) Begin(ctx context.Context) (err error) {
-	txCtx, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer context.AfterFunc(ctx, end)()
+	txCtx, cancelTx := context.WithCancel(context.WithoutCancel(ctx))
+	defer context.AfterFunc(ctx, cancelTx)()
 
 	d.tx, err = d.pool.BeginTx(txCtx, nil)
 	if err != nil {
-		end()
+		cancelTx()
 	}
-	d.end = end
+	d.cancelTx = cancelTx
 	return err
 }
 
 // Commit commits the transaction, and releases it whether or not that succeeds.
 func (d *database) Commit(ctx context.Context) error {
 	defer d.Release(ctx)
-	defer context.AfterFunc(ctx, d.end)()
+	defer context.AfterFunc(ctx, d.cancelTx)()
 	return d.tx.Commit()
 }
 
@@ -96,7 +96,7 @@ func (d *database) Release(context.Context) {
 	if d.tx != nil {
 		// Cancel the transaction's context first. Otherwise Rollback would wait for a database that
 		// does not respond.
-		d.end()
+		d.cancelTx()
 		_ = d.tx.Rollback()
 		d.tx = nil
 	}

@@ -86,7 +86,7 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 		config:  config,
 		monitor: engine.NewMonitor(config.Table),
 	}
-	if err := relay.engine().Check(ctx); err != nil {
+	if err := relay.newEngine().Check(ctx); err != nil {
 		return nil, fmt.Errorf(
 			"relay: cannot read the outbox table: %w; "+
 				"Config.Table must be outbox.Default for PostgreSQL or outbox.SQLite for SQLite, "+
@@ -96,10 +96,10 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 	return relay, nil
 }
 
-// engine returns a new instance of the relay's implementation, which 'rowlock outbox' also uses.
+// newEngine returns a new instance of the relay's implementation, which 'rowlock outbox' also uses.
 // Each call of Run or Drain needs its own instance, because the instance's DB holds the open
 // transaction.
-func (r *Relay) engine() *engine.Relay {
+func (r *Relay) newEngine() *engine.Relay {
 	return &engine.Relay{
 		DB:           &database{pool: r.db},
 		Table:        r.config.Table,
@@ -116,7 +116,7 @@ func (r *Relay) engine() *engine.Relay {
 // Run relays rows until ctx is cancelled, and then takes up to three seconds to finish its batch.
 // It logs and retries all failures. Wait for it to return before you close the client or the
 // database.
-func (r *Relay) Run(ctx context.Context) { r.engine().Run(ctx) }
+func (r *Relay) Run(ctx context.Context) { r.newEngine().Run(ctx) }
 
 // Stats returns what Run or Drain last knew about the table, without reading it. Package
 // client/outbox/metrics exports these figures.
@@ -126,7 +126,7 @@ func (r *Relay) Stats() outbox.Stats { return r.monitor.Stats() }
 // enqueued and rejected. A rejected row stays in the table with its error. Drain does not wait for
 // a full queue to accept tasks again, and stops at a failure of the database or the servers.
 func (r *Relay) Drain(ctx context.Context) (enqueued, rejected int, err error) {
-	done, err := r.engine().Once(ctx)
+	done, err := r.newEngine().Once(ctx)
 	if err != nil {
 		err = fmt.Errorf("relay: %w", err)
 	}
