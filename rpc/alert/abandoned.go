@@ -21,7 +21,7 @@ func (k *Keeper) remember(r *Record, at time.Time) {
 	if len(r.Causes) > 0 && r.hasIncidents() {
 		k.openMu.Lock()
 		defer k.openMu.Unlock()
-		k.open = append(k.open, incidents{*r, at})
+		k.openIncidents = append(k.openIncidents, incidents{*r, at})
 	}
 }
 
@@ -29,7 +29,7 @@ func (k *Keeper) remember(r *Record, at time.Time) {
 func (k *Keeper) takeOpen() (open []incidents) {
 	k.openMu.Lock()
 	defer k.openMu.Unlock()
-	open, k.open = k.open, nil
+	open, k.openIncidents = k.openIncidents, nil
 	return open
 }
 
@@ -39,8 +39,8 @@ func (k *Keeper) resolveAbandoned(ctx context.Context, open []incidents, current
 	defer cancel()
 	byURL := map[string][]incidents{}
 	for _, old := range open {
-		heir := slices.IndexFunc(current, func(r *Record) bool { return r.Name == old.Name && r.sameReceiver(&old.Record) })
-		old.Causes = filter(old.Causes, func(c Cause) bool { return heir < 0 || find(current[heir].Causes, c.ID) == nil })
+		heir := slices.IndexFunc(current, func(r *Record) bool { return r.Name == old.Name && r.hasSameReceiver(&old.Record) })
+		old.Causes = filterCauses(old.Causes, func(c Cause) bool { return heir < 0 || findCause(current[heir].Causes, c.ID) == nil })
 		if len(old.Causes) > 0 {
 			byURL[old.URL] = append(byURL[old.URL], old)
 		}

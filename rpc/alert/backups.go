@@ -27,13 +27,13 @@ func (k *Keeper) lookAtBackups(ctx context.Context) {
 	if err != nil {
 		backups, archive = BackupVerdict{Unknown: true}, BackupVerdict{Unknown: true}
 	}
-	k.verdicts = map[string]BackupVerdict{Backup: backups, Archive: archive}
+	k.backupVerdicts = map[string]BackupVerdict{Backup: backups, Archive: archive}
 }
 
 // backupCauses returns a cause for the backups and one for the log archive, if they are broken.
 func (k *Keeper) backupCauses(now time.Time) (found []Cause) {
 	for _, condition := range []string{Backup, Archive} {
-		if v := k.verdicts[condition]; v.Broken {
+		if v := k.backupVerdicts[condition]; v.Broken {
 			found = append(found, Cause{
 				Condition: condition, Value: 1, Since: now.UTC().Truncate(time.Second), Verdict: v.Verdict, Reason: clipReason(v.Reason),
 			})

@@ -55,11 +55,11 @@ func TestCredentialsGoOnlyToListedWebhooks(t *testing.T) {
 	defer server.Close()
 	s := newSender(Credentials{Files: files, URLs: []string{server.URL + "/listed"}}, nil)
 	r := Record{Name: "a.b", Due: "a.b-1", URL: server.URL + "/listed/a"}
-	if err := r.send(t.Context(), s, r.message(test, "c", time.Now())); err != nil {
+	if err := r.send(t.Context(), s, r.buildMessage(test, "c", time.Now())); err != nil {
 		t.Errorf("a listed webhook: got %v, want no error", err)
 	}
 	r.URL = server.URL + "/other"
-	if err := r.send(t.Context(), s, r.message(test, "c", time.Now())); err == nil || !strings.Contains(err.Error(), "--alert-urls") {
+	if err := r.send(t.Context(), s, r.buildMessage(test, "c", time.Now())); err == nil || !strings.Contains(err.Error(), "--alert-urls") {
 		t.Errorf("another webhook: got %v, want an error that names --alert-urls", err)
 	}
 }

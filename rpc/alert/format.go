@@ -97,7 +97,7 @@ func (m *message) alertmanager() (alerts []any) {
 	if m.Status == test {
 		add(map[string]string{"test": "true"}, m.Text, m.dashboard, m.At, m.At.Add(testFor))
 	}
-	for _, c := range m.all {
+	for _, c := range m.allCauses {
 		text, end := m.Text, m.At.Add(firingFor)
 		if c.ID != "" {
 			text = c.String()
@@ -116,8 +116,8 @@ func (m *message) pagerDuty(key string) any {
 	text := m.Text
 	severity := "info"
 	if m.Status != test {
-		id = m.all[0].ID
-		text = m.all[0].String()
+		id = m.allCauses[0].ID
+		text = m.allCauses[0].String()
 		severity = "error"
 	}
 	incident := path.Join("rowlock", m.ClusterID, m.Alert, id)
@@ -125,12 +125,12 @@ func (m *message) pagerDuty(key string) any {
 		incident = path.Join("rowlock", m.ClusterID, m.Alert, digest(id))
 	}
 	event := map[string]any{routingKey: key, "event_action": "resolve", "dedup_key": incident}
-	if m.Status == resolved {
+	if m.Status == statusResolved {
 		return event
 	}
 	event["event_action"] = "trigger"
 	if m.Status != test && m.dashboard != "" {
-		event["links"] = []any{map[string]string{"href": m.link(&m.all[0]), "text": "Rowlock dashboard"}}
+		event["links"] = []any{map[string]string{"href": m.link(&m.allCauses[0]), "text": "Rowlock dashboard"}}
 	}
 	event["payload"] = map[string]any{
 		"summary": summary(text), "source": "rowlock " + m.ClusterID, "severity": severity, "timestamp": m.At,

@@ -21,7 +21,7 @@ func TestPagerDutyEvents(t *testing.T) {
 	r := Record{Name: "a", Format: FormatPagerDuty, URL: "https://pager.test/v2/enqueue?routing_key=KEY"}
 	r.Causes = []Cause{{ID: Backup, Condition: Backup, Reason: strings.Repeat("é", 2000)}}
 	for status, want := range map[string]string{
-		firing: "KEY trigger rowlock/c/a/backup error", resolved: "KEY resolve rowlock/c/a/backup ", test: "KEY trigger rowlock/c/a/test info",
+		statusFiring: "KEY trigger rowlock/c/a/backup error", statusResolved: "KEY resolve rowlock/c/a/backup ", test: "KEY trigger rowlock/c/a/test info",
 	} {
 		var e struct {
 			Key     string `json:"routing_key"`
@@ -29,14 +29,14 @@ func TestPagerDutyEvents(t *testing.T) {
 			Dedup   string `json:"dedup_key"`
 			Payload struct{ Summary, Source, Severity string }
 		}
-		to, body, err := r.encode(r.message(status, "c", time.Now()))
+		to, body, err := r.encode(r.buildMessage(status, "c", time.Now()))
 		if err == nil {
 			err = json.Unmarshal(body, &e)
 		}
 		if got := strings.Join([]string{e.Key, e.Action, e.Dedup, e.Payload.Severity}, " "); err != nil || got != want || strings.Contains(to, "KEY") {
 			t.Errorf("%s: got %q for %s and %v, want %q and a URL without the key", status, got, to, err, want)
 		}
-		if p := e.Payload; status != resolved && (p.Summary == "" || len(p.Summary) > 1024 || p.Source == "") {
+		if p := e.Payload; status != statusResolved && (p.Summary == "" || len(p.Summary) > 1024 || p.Source == "") {
 			t.Errorf("%s: got %+v, want a source and a summary of up to 1024 bytes", status, p)
 		}
 	}
@@ -47,7 +47,7 @@ func TestPagerDutyEvents(t *testing.T) {
 
 func TestAlertmanagerGetsALink(t *testing.T) {
 	r := Record{Name: "a", Format: FormatAlertmanager, dashboard: "https://ops.test/#/", Causes: []Cause{{ID: "schedule/s", Schedule: "s"}}}
-	_, body, err := r.encode(r.message(firing, "c", time.Now()))
+	_, body, err := r.encode(r.buildMessage(statusFiring, "c", time.Now()))
 	if want := `"generatorURL":"https://ops.test/#/schedules/s"`; err != nil || !strings.Contains(string(body), want) {
 		t.Errorf("got %s and %v, want %s", body, err, want)
 	}
@@ -97,7 +97,7 @@ func TestAlertmanager(t *testing.T) {
 		err := errors.New("nothing was sent")
 		for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(100 * time.Millisecond) {
 			if err != nil { // the cluster's clock is ahead of Alertmanager's
-				err = r.send(t.Context(), newSender(Credentials{}, nil), r.message(status, "c", time.Now().Add(5*time.Second)))
+				err = r.send(t.Context(), newSender(Credentials{}, nil), r.buildMessage(status, "c", time.Now().Add(5*time.Second)))
 			}
 			if _, ok := received.Load(want); ok {
 				return
@@ -107,17 +107,17 @@ func TestAlertmanager(t *testing.T) {
 	}
 	for _, queue := range []string{"mail", "pay"} {
 		r.Causes = append(r.Causes, Cause{ID: queue, Queue: queue, Condition: DeadLetters, Value: 3, Since: time.Now().Add(-time.Hour)})
-		expect(firing, "firing "+queue+": 3 dead letters")
+		expect(statusFiring, "firing "+queue+": 3 dead letters")
 	}
 	r.Causes[0].Over = true
-	expect(firing, "resolved mail: 3 dead letters")
+	expect(statusFiring, "resolved mail: 3 dead letters")
 	expect(test, "firing Rowlock alert a: this is a test.")
 }
 
 func TestSlackGetsNoMarkup(t *testing.T) {
 	const markup = "<!channel> @here [a](b)"
 	r := Record{Format: FormatSlack, Causes: []Cause{{Condition: Schedule, Reason: markup, Error: markup, Output: markup, New: true}}}
-	_, body, err := r.encode(r.message(firing, "c", time.Now()))
+	_, body, err := r.encode(r.buildMessage(statusFiring, "c", time.Now()))
 	var got struct{ Text string }
 	err = errors.Join(err, json.Unmarshal(body, &got))
 	if want := "&lt;!channel&gt; @\u200bhere [a]\u200b(b)"; err != nil || strings.Count(got.Text, want) != 3 {

@@ -16,10 +16,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file has the Keeper's loop. Each Look takes every alert through the same steps: causes finds
-// the conditions that hold, update compares them with the causes in the alert's record (record.go),
-// and deliver tells the receiver of the differences (webhook.go). process commits the record before
-// and after the delivery.
+// This file has the Keeper's loop. Each Look takes every alert through the same steps: findCauses
+// finds the conditions that hold, updateCauses compares them with the causes in the alert's record
+// (record.go), and deliver tells the receiver of the differences (webhook.go). processAlert commits
+// the record before and after the delivery.
 //
 // A Look is one evaluation of all alerts. A cause is one reason for which an alert fires, such as
 // too many dead letters in one queue. The receiver is the service at the alert's webhook URL, and
@@ -53,32 +53,34 @@ type Keeper struct {
 	// dashboard is the address that notifications link to, or empty.
 	dashboard string
 
-	lookMu  longlock.Mutex // serializes Look, and guards the fields below
-	samples samples        // recent measurements of the queues, from which failure rates are computed
+	lookMu longlock.Mutex // serializes Look, and guards the fields below
+	// samples has recent measurements of the queues, from which failure rates are computed.
+	samples samples
 
-	schedules Schedules         // may be nil
-	problems  []ScheduleProblem // as of the current Look
-	checked   task.Time         // the state time before problems was read
+	schedules        Schedules         // may be nil
+	scheduleProblems []ScheduleProblem // as of the current Look
+	problemsReadAt   task.Time         // the state time before problems was read
 	// acknowledged has the names of the schedules whose problems an operator has acknowledged.
 	acknowledged map[string]bool
 
 	queueWarnings QueueWarnings             // may be nil
 	warnings      map[string][]QueueWarning // by queue, as of the current Look
 
-	backups  Backups                  // may be nil
-	verdicts map[string]BackupVerdict // by condition, as of the current Look
+	backups        Backups                  // may be nil
+	backupVerdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	// seen has, by alert name and cause ID, the last time at which the cause's condition held.
-	// ResolveDelay counts from that time. seen is reset when leadership is lost.
-	seen map[string]map[string]time.Time
+	// lastHeld has, by alert name and cause ID, the last time at which the cause's condition held.
+	// ResolveDelay counts from that time. lastHeld is reset when leadership is lost.
+	lastHeld map[string]map[string]time.Time
 	// overflows has, by alert name, the members of the alert's aggregates, which do not fit into its
 	// record. It is reset when leadership is lost.
 	overflows map[string]*overflow
 
-	openMu sync.Mutex // guards open
-	// open has copies of the alerts that may have open incidents, so that the next Look can resolve
-	// the incidents even if the alert has been deleted. It is dropped when leadership is lost.
-	open []incidents
+	openMu sync.Mutex // guards openIncidents
+	// openIncidents has copies of the alerts that may have open incidents, so that the next Look can
+	// resolve the incidents even if the alert has been deleted. It is dropped when leadership is
+	// lost.
+	openIncidents []incidents
 }
 
 // New returns a Keeper.
@@ -111,7 +113,9 @@ func (k *Keeper) Look(ctx context.Context) {
 	// that were read earlier could lack the cause of a newer incident.
 	open := k.takeOpen()
 	var documents []task.Document
-	k.node.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
+	k.node.Machine(func(m *task.Machine) {
+		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
+	})
 	if len(documents)+len(open) == 0 {
 		k.samples = nil
 		return
@@ -122,7 +126,7 @@ func (k *Keeper) Look(ctx context.Context) {
 	now := k.now()
 	k.samples.record(now, queues)
 	if !k.node.Serving() {
-		k.seen = nil
+		k.lastHeld = nil
 		k.overflows = nil
 		return
 	}
@@ -132,14 +136,14 @@ func (k *Keeper) Look(ctx context.Context) {
 	records := k.loadRecords(documents, now)
 	k.lookAtWarnings(ctx, records, queues)
 
-	// Resolve the incidents of deleted or changed alerts before process runs. An alert that was
+	// Resolve the incidents of deleted or changed alerts before processAlert runs. An alert that was
 	// created again may open the same incidents, and a later resolution would close them.
 	k.resolveAbandoned(ctx, open, records, now)
 
 	var group sync.WaitGroup
 	for _, record := range records {
 		group.Go(func() {
-			err := k.process(ctx, record, k.seen[record.Name], queues, now)
+			err := k.processAlert(ctx, record, k.lastHeld[record.Name], queues, now)
 			if err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
 				k.logger.Warn("an alert is delayed", "alert", record.Name, "error", err)
 			}
@@ -161,12 +165,12 @@ func (k *Keeper) meterQueues() (queues []task.QueueMeter) {
 	}
 }
 
-// loadRecords parses the alerts. It rebuilds k.seen and k.overflows, so that they keep only the
+// loadRecords parses the alerts. It rebuilds k.lastHeld and k.overflows, so that they keep only the
 // alerts and causes that still exist.
 func (k *Keeper) loadRecords(documents []task.Document, now time.Time) (records []*Record) {
-	oldSeen := k.seen
+	oldSeen := k.lastHeld
 	oldOverflows := k.overflows
-	k.seen = map[string]map[string]time.Time{}
+	k.lastHeld = map[string]map[string]time.Time{}
 	k.overflows = map[string]*overflow{}
 
 	for i := range documents {
@@ -184,16 +188,16 @@ func (k *Keeper) loadRecords(documents []task.Document, now time.Time) (records 
 				seen[cause.ID] = at
 			}
 		}
-		k.seen[record.Name] = seen
+		k.lastHeld[record.Name] = seen
 		k.overflows[record.Name] = cmp.Or(oldOverflows[record.Name], &overflow{})
 		records = append(records, &record)
 	}
 	return records
 }
 
-// process updates an alert's causes, and sends a notification if one is due. seen is the alert's
-// part of k.seen.
-func (k *Keeper) process(
+// processAlert updates an alert's causes, and sends a notification if one is due. seen is the alert's
+// part of k.lastHeld.
+func (k *Keeper) processAlert(
 	ctx context.Context,
 	record *Record,
 	seen map[string]time.Time,
@@ -203,37 +207,40 @@ func (k *Keeper) process(
 	// Schedule problems that ended after record.Checked are still reported. An earlier version does
 	// not set Checked, which would report old problems, and a rewind of the cluster's time leaves it
 	// in the future, which would hide new ones. In both cases it restarts from the current Look.
-	badChecked := record.Checked == 0 || record.Checked > max(k.checked, now.UnixMicro())
-	reset := len(record.Schedules) > 0 && badChecked
-	if reset {
-		record.Checked = k.checked
+	neverChecked := record.Checked == 0
+	checkedInFuture := record.Checked > max(k.problemsReadAt, now.UnixMicro())
+	restartChecked := len(record.Schedules) > 0 && (neverChecked || checkedInFuture)
+	if restartChecked {
+		record.Checked = k.problemsReadAt
 	}
 
 	// Find the causes that hold. admit folds those beyond the alert's limit into aggregates, and
 	// announce marks the aggregates whose new members the receiver should be told of.
-	found := append(k.causes(record, queues, now), k.scheduleCauses(record, now)...)
-	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
-	record.Checked = max(record.Checked, k.checked)
+	found := append(k.findCauses(record, queues, now), k.scheduleCauses(record, now)...)
+	anyEnded := slices.ContainsFunc(found, func(c Cause) bool { return c.endedAt != 0 })
+	record.Checked = max(record.Checked, k.problemsReadAt)
 	found, recounted := k.overflows[record.Name].admit(record, found, now.UnixMicro())
 	record.announce(found, now)
 
 	// Compare them with the stored causes. A change gets a new notification ID. Otherwise, a
 	// notification that is still undelivered is retried with the same ID.
-	changed := k.update(record, seen, found, now)
+	changed := k.updateCauses(record, seen, found, now)
 	repeat := record.repeat(found, now)
 	isNew := func(c Cause) bool { return c.New }
-	if changed || (record.Due == "" && (repeat || slices.ContainsFunc(record.Causes, isNew))) {
+	hasNews := repeat || slices.ContainsFunc(record.Causes, isNew)
+	if changed || (record.Due == "" && hasNews) {
 		record.Due = record.notificationID(now)
 	}
 
 	// Without a notification, the record is written only if Checked must be stored, so that an ended
 	// problem is not reported twice, or if an aggregate's count or members have changed.
-	if record.Due == "" && !ended && !reset && !recounted {
+	mustStore := anyEnded || restartChecked || recounted
+	if record.Due == "" && !mustStore {
 		return nil
 	}
 
 	// Commit before sending. Only the current leader can commit, so only one member sends.
-	err := k.put(ctx, record)
+	err := k.commitRecord(ctx, record)
 	if err != nil || record.Due == "" {
 		return err
 	}
@@ -250,7 +257,7 @@ func (k *Keeper) process(
 			"alert", record.Name, "webhook", record.Webhook(), "error", err)
 		record.Problem = err.Error()
 	}
-	return k.put(ctx, record)
+	return k.commitRecord(ctx, record)
 }
 
 // deliver sends the notification that is due, and notes in the record the changes that the receiver
@@ -259,21 +266,21 @@ func (k *Keeper) deliver(ctx context.Context, record *Record, found []Cause, now
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout) // the next Look waits for this one
 	defer cancel()
 
-	current := record.observed(found)
+	current := record.forNotification(found)
 	current.dashboard = k.dashboard
 	k.addEvidence(ctx, current)
 	k.addAcknowledgements(current)
 
-	for _, notification := range current.messages(k.node.Status().ClusterID, now) {
+	for _, notification := range current.buildMessages(k.node.Status().ClusterID, now) {
 		if err := record.send(ctx, k.sender, notification); err != nil {
 			return err
 		}
 
 		// Record what the receiver has accepted, so that later Looks report only what is newer.
 		for _, cause := range notification.Causes {
-			sent := find(record.Causes, cause.ID)
-			switch observed := find(found, cause.ID); {
-			case observed == nil:
+			sent := findCause(record.Causes, cause.ID)
+			switch observed := findCause(found, cause.ID); {
+			case observed == nil: // not found by this Look, so it has no new details
 			case cause.Condition != omitted:
 				sent.Latest = observed.Latest
 			case sent.New:
@@ -285,17 +292,23 @@ func (k *Keeper) deliver(ctx context.Context, record *Record, found []Cause, now
 			sent.New = false
 			sent.SentAt = now.UTC().Truncate(time.Second)
 		}
-		record.Causes = filter(record.Causes, func(c Cause) bool {
-			return find(notification.Resolved, c.ID) == nil
+		record.Causes = filterCauses(record.Causes, func(c Cause) bool {
+			return findCause(notification.Resolved, c.ID) == nil
 		})
 	}
 	return nil
 }
 
-// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for
-// at least ResolveDelay after its delivery, because Alertmanager notifies nobody of an alert that
-// ends at once.
-func (k *Keeper) update(
+// updateCauses adds and resolves an alert's causes, and reports whether it did either. A cause
+// fires for at least ResolveDelay after its delivery, because Alertmanager notifies nobody of an
+// alert that ends at once. For example, with a ResolveDelay of two minutes:
+//
+//	0:00  The condition holds. The cause is added as New, and is delivered.
+//	0:10  The condition does not hold. The cause keeps firing.
+//	0:50  The condition holds again, so the delay restarts. There is no change to report.
+//	1:00  The condition does not hold, and stays that way.
+//	2:50  The condition last held two minutes ago, so the cause is marked as Over.
+func (k *Keeper) updateCauses(
 	record *Record,
 	seen map[string]time.Time,
 	found []Cause,
@@ -303,7 +316,7 @@ func (k *Keeper) update(
 ) (changed bool) {
 	// Add the causes that have begun, and note how recently the others held.
 	for _, observed := range found {
-		switch cause := find(record.Causes, observed.ID); {
+		switch cause := findCause(record.Causes, observed.ID); {
 		case cause == nil:
 			observed.New = true
 			record.Causes = append(record.Causes, observed)
@@ -315,10 +328,10 @@ func (k *Keeper) update(
 			observed.New = true
 			*cause = observed
 			changed = true
-		case observed.until == 0: // the condition still holds
+		case observed.endedAt == 0: // the condition still holds
 			seen[observed.ID] = now
-		case observed.until > seen[observed.ID].UnixMicro(): // it has ended, but later than was known
-			seen[observed.ID] = time.UnixMicro(observed.until)
+		case observed.endedAt > seen[observed.ID].UnixMicro(): // it ended later than was known
+			seen[observed.ID] = time.UnixMicro(observed.endedAt)
 		}
 	}
 
@@ -330,14 +343,15 @@ func (k *Keeper) update(
 		replaced := cause.Schedule != "" && slices.ContainsFunc(found, func(other Cause) bool {
 			return other.Schedule == cause.Schedule && other.ID != cause.ID
 		})
-		acknowledged := k.acknowledged[cause.Schedule] && find(found, cause.ID) == nil
+		acknowledged := k.acknowledged[cause.Schedule] && findCause(found, cause.ID) == nil
 		rateUnknown := cause.Condition == FailureRate && k.samples.incomplete(now)
-		unknown := rateUnknown || k.verdicts[cause.Condition].Unknown
+		unknown := rateUnknown || k.backupVerdicts[cause.Condition].Unknown
+		delayPassed := now.Sub(seen[cause.ID]) >= ResolveDelay
 
 		switch {
 		case cause.New || unknown:
 			seen[cause.ID] = now
-		case !cause.Over && (replaced || acknowledged || now.Sub(seen[cause.ID]) >= ResolveDelay):
+		case !cause.Over && (replaced || acknowledged || delayPassed):
 			cause.Over = true
 			changed = true
 		}
@@ -345,9 +359,14 @@ func (k *Keeper) update(
 	return changed
 }
 
-// causes returns the conditions that hold now, sorted by queue name.
-func (k *Keeper) causes(record *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
-	if len(record.Queues) == 0 || slices.Contains(record.Queues, "*") {
+// findCauses returns the conditions that hold now, sorted by queue name.
+func (k *Keeper) findCauses(
+	record *Record,
+	queues []task.QueueMeter,
+	now time.Time,
+) (found []Cause) {
+	coversAllQueues := len(record.Queues) == 0 || slices.Contains(record.Queues, "*")
+	if coversAllQueues {
 		found = append(k.clockCauses(now), k.backupCauses(now)...)
 	}
 
@@ -389,9 +408,9 @@ func (k *Keeper) causes(record *Record, queues []task.QueueMeter, now time.Time)
 	return found
 }
 
-// put writes a record unless it has changed since it was read or last written, and updates its
-// revision.
-func (k *Keeper) put(ctx context.Context, record *Record) error {
+// commitRecord writes a record unless it has changed since it was read or last written, and updates
+// its revision.
+func (k *Keeper) commitRecord(ctx context.Context, record *Record) error {
 	cmd, err := record.Put(record.revision)
 	if err != nil {
 		return err
@@ -404,7 +423,7 @@ func (k *Keeper) put(ctx context.Context, record *Record) error {
 	if err := result.Items[0].Code.Err(); err != nil {
 		return err
 	}
-	record.revision = result.Items[0].Other
+	record.revision = result.Items[0].Other // for PutDocument, Other is the new revision
 	return nil
 }
 
@@ -412,18 +431,18 @@ func (k *Keeper) put(ctx context.Context, record *Record) error {
 // test is also stored as a cause. No condition matches that cause, so a later Look resolves it.
 func (k *Keeper) Test(ctx context.Context, record *Record) error {
 	record.dashboard = k.dashboard
-	notification := record.message(test, k.node.Status().ClusterID, k.now())
+	notification := record.buildMessage(test, k.node.Status().ClusterID, k.now())
 	notification.ID = record.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
 	if err := record.send(ctx, k.sender, notification); err != nil {
 		return err
 	}
-	if record.Format != FormatPagerDuty || find(record.Causes, test) != nil {
+	if record.Format != FormatPagerDuty || findCause(record.Causes, test) != nil {
 		return nil
 	}
 
 	record.Causes = append(record.Causes, Cause{ID: test, Condition: test})
 	// If the cause is not stored, the next Look resolves the incident as abandoned.
-	_ = k.put(ctx, record)
+	_ = k.commitRecord(ctx, record)
 	opened := &Record{
 		Name:   record.Name,
 		Format: record.Format,
@@ -437,7 +456,9 @@ func (k *Keeper) Test(ctx context.Context, record *Record) error {
 // Undelivered counts the alerts whose last notification failed, or whose record cannot be read.
 func Undelivered(member node.Inspector) (count int) {
 	var documents []task.Document
-	member.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
+	member.Machine(func(m *task.Machine) {
+		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
+	})
 	for i := range documents {
 		if record, err := Parse(&documents[i]); err != nil || record.Problem != "" {
 			count++

@@ -56,7 +56,7 @@ func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Ca
 		c := a.cause(key)
 		if stored != nil {
 			// The digest omits the members that have ended.
-			ended := slices.ContainsFunc(a.members, func(member *Cause) bool { return member.until != 0 })
+			ended := slices.ContainsFunc(a.members, func(member *Cause) bool { return member.endedAt != 0 })
 			if before.aggregates[key] == nil && c.Members == stored.Members && !ended {
 				a.joined = min(stored.Latest, now)
 			}
@@ -73,20 +73,20 @@ func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Ca
 func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []string) {
 	was := o.place
 	o.place, o.aggregates = map[string]string{}, map[string]*aggregate{}
-	room := maxCauses - len(filter(r.Causes, func(c Cause) bool { return c.Queue != "" && !c.isGroup() }))
-	groupRoom := r.groupLimit() - len(filter(r.Causes, func(c Cause) bool { return c.isGroup() }))
+	room := maxCauses - len(filterCauses(r.Causes, func(c Cause) bool { return c.Queue != "" && !c.isGroup() }))
+	groupRoom := r.groupLimit() - len(filterCauses(r.Causes, func(c Cause) bool { return c.isGroup() }))
 	for i := range found {
 		c := &found[i]
 		c.ID = c.identity()
-		if c.Queue == "" || find(r.Causes, c.ID) != nil {
+		if c.Queue == "" || findCause(r.Causes, c.ID) != nil {
 			named = append(named, *c)
 			continue
 		}
 		key := omitted + "/" + digest(c.Queue+" "+c.Condition+" "+cmp.Or(c.fingerprint, c.Verdict))
 		switch {
-		case was[c.ID] == omitted, was[c.ID] != "" && c.until != 0 && r.aggregate(was[c.ID]) != nil:
+		case was[c.ID] == omitted, was[c.ID] != "" && c.endedAt != 0 && r.aggregate(was[c.ID]) != nil:
 			key = was[c.ID]
-		case o.aggregates[key] != nil, find(r.Causes, key) != nil:
+		case o.aggregates[key] != nil, findCause(r.Causes, key) != nil:
 		case room > 0:
 			room--
 			named = append(named, *c)
@@ -117,7 +117,7 @@ func (r *Record) aggregate(key string) *Cause {
 
 // groupLimit returns maxGroups, or less if long conditions leave no room for that many in the record.
 func (r *Record) groupLimit() int {
-	free := maxRecord - reservedBytes - maxCauses*maxCauseBytes - r.settingsSize()
+	free := maxRecordBytes - reservedBytes - maxCauses*maxCauseBytes - r.settingsSize()
 	return min(maxGroups, free/maxGroupBytes)
 }
 
@@ -154,22 +154,22 @@ func (a *aggregate) cause(key string) Cause {
 	}
 	var sum uint64
 	for _, member := range a.members {
-		c.until = max(c.until, member.until)
-		if member.until == 0 {
+		c.endedAt = max(c.endedAt, member.endedAt)
+		if member.endedAt == 0 {
 			c.Value, sum = c.Value+1, sum+xxhash.Sum64String(member.ID)
 		}
 	}
 	if c.Value > 0 {
-		c.until = 0
+		c.endedAt = 0
 	} else {
 		c.Value = float64(len(a.members))
 	}
 	var names []string
 	for _, member := range a.members[:len(a.newest)] {
-		if member.until != c.until && c.until == 0 {
-			names = append(names, member.name()+" (ended)")
+		if member.endedAt != c.endedAt && c.endedAt == 0 {
+			names = append(names, member.shortName()+" (ended)")
 		} else {
-			names = append(names, member.name())
+			names = append(names, member.shortName())
 		}
 	}
 	c.Members = strconv.FormatUint(sum, 36)
@@ -194,7 +194,7 @@ func (c *Cause) follow(found *Cause) bool {
 func (r *Record) announce(found []Cause, now time.Time) {
 	for i := range found {
 		f := &found[i]
-		c := find(r.Causes, f.ID)
+		c := findCause(r.Causes, f.ID)
 		if f.Condition != omitted || c == nil || c.New || c.Over {
 			continue
 		}

@@ -12,7 +12,7 @@ func TestRecordWithAggregatesFitsItsDocument(t *testing.T) {
 	long := func(i int) string { return fmt.Sprintf("%0128d", i) }
 	for _, patterns := range []int{1, 50, 100} {
 		now := time.Now().UTC().Truncate(time.Second)
-		r := &Record{Name: "a", Format: FormatPagerDuty, URL: strings.Repeat("u", maxURL), Problem: strings.Repeat("p", 500)}
+		r := &Record{Name: "a", Format: FormatPagerDuty, URL: strings.Repeat("u", maxURLLength), Problem: strings.Repeat("p", 500)}
 		for i := range patterns {
 			r.Queues, r.Schedules = append(r.Queues, long(i)), append(r.Schedules, long(i))
 		}
@@ -30,8 +30,8 @@ func TestRecordWithAggregatesFitsItsDocument(t *testing.T) {
 			total += r.Causes[i].Value
 		}
 		put, err := r.Put(0)
-		if err != nil || len(put.Body) > maxRecord || total != 1000 {
-			t.Errorf("%d patterns: got %d bytes for %v causes and %v, want at most %d for 1000", patterns, len(put.Body), total, err, maxRecord)
+		if err != nil || len(put.Body) > maxRecordBytes || total != 1000 {
+			t.Errorf("%d patterns: got %d bytes for %v causes and %v, want at most %d for 1000", patterns, len(put.Body), total, err, maxRecordBytes)
 		}
 	}
 }

@@ -20,6 +20,12 @@ import (
 // until the receiver has accepted its resolution. Alertmanager and PagerDuty keep an incident open
 // for each cause in the meantime.
 //
+// The flags New and Over say what the receiver has yet to be told about a cause:
+//
+//	found ──▶ New ──delivered──▶ firing ──resolved──▶ Over ──delivered──▶ removed
+//	           ▲                                       │
+//	           └───────────── found again ─────────────┘
+//
 // An alert lists only maxCauses causes of queues and schedules. Further ones become the members of
 // an aggregate, which is a single cause that stands for all of them (overflow.go). An aggregate is
 // either a group, whose members have the same queue and error, or the summary of all the rest.
@@ -144,10 +150,11 @@ type Cause struct {
 	// fingerprint is the same for errors of schedules that differ only in details. Causes with the
 	// same queue and fingerprint can form a group.
 	fingerprint string
-	// through is the time of the schedule's newest problem that an operator has acknowledged, or 0.
-	through task.Time
-	// until is when the schedule's problem ended, or 0 if the problem continues.
-	until task.Time
+	// acknowledgedThrough is the time of the schedule's newest problem that an operator has
+	// acknowledged, or 0.
+	acknowledgedThrough task.Time
+	// endedAt is when the schedule's problem ended, or 0 if the problem continues.
+	endedAt task.Time
 	// recovered means that the condition no longer holds, although the cause may not be resolved yet.
 	// It is set only for a notification.
 	recovered bool
@@ -163,8 +170,8 @@ func (c *Cause) identity() string {
 	return id
 }
 
-// find returns the cause with an ID, or nil.
-func find(causes []Cause, id string) *Cause {
+// findCause returns the cause with an ID, or nil.
+func findCause(causes []Cause, id string) *Cause {
 	for i := range causes {
 		if causes[i].ID == id {
 			return &causes[i]
@@ -173,35 +180,35 @@ func find(causes []Cause, id string) *Cause {
 	return nil
 }
 
-// filter returns a copy of the causes that match. It is not nil.
-func filter(causes []Cause, match func(Cause) bool) []Cause {
+// filterCauses returns a copy of the causes that match. It is not nil.
+func filterCauses(causes []Cause, match func(Cause) bool) []Cause {
 	return slices.DeleteFunc(append([]Cause{}, causes...), func(c Cause) bool { return !match(c) })
 }
 
 // Firing returns the causes for which the alert is firing. It omits resolved causes, and the one
 // that stands for a test notification.
 func (r *Record) Firing() []Cause {
-	return filter(r.Causes, func(c Cause) bool { return !c.Over && c.ID != test })
+	return filterCauses(r.Causes, func(c Cause) bool { return !c.Over && c.ID != test })
 }
 
-// observed returns a copy of r for a notification. Its causes have the current values from found,
-// the result of this evaluation, and lack the fields that notifications omit.
-func (r *Record) observed(found []Cause) *Record {
+// forNotification returns a copy of r for a notification. Its causes have the current values from
+// found, the result of this evaluation, and lack the fields that notifications omit.
+func (r *Record) forNotification(found []Cause) *Record {
 	current := *r
 	current.Causes = slices.Clone(r.Causes)
 	for i := range current.Causes {
 		cause := &current.Causes[i]
-		latest := find(found, cause.ID)
-		cause.recovered = latest == nil || latest.until != 0
+		measured := findCause(found, cause.ID)
+		cause.recovered = measured == nil || measured.endedAt != 0
 
 		cause.SentAt = time.Time{}
 		cause.Latest = 0
 		cause.Members = ""
-		if latest != nil {
-			cause.Value = latest.Value
-			cause.Verdict = latest.Verdict
-			cause.Reason = latest.Reason
-			cause.TaskID = latest.TaskID
+		if measured != nil {
+			cause.Value = measured.Value
+			cause.Verdict = measured.Verdict
+			cause.Reason = measured.Reason
+			cause.TaskID = measured.TaskID
 		}
 	}
 	return &current
@@ -252,13 +259,13 @@ func Parse(document *task.Document) (Record, error) {
 	return record, err
 }
 
-// maxRecord is the size limit of a document, in bytes.
-const maxRecord = 64 << 10
+// maxRecordBytes is the size limit of a document, in bytes.
+const maxRecordBytes = 64 << 10
 
 // Put returns a command that writes the record if the stored document still has the given revision.
 func (r *Record) Put(revision uint64) (*task.PutDocument, error) {
 	body, err := json.Marshal(r)
-	if len(body) > maxRecord { // long reasons must not prevent a notification
+	if len(body) > maxRecordBytes { // long reasons must not prevent a notification
 		brief := *r
 		brief.Causes = slices.Clone(r.Causes)
 		for i := range brief.Causes {
@@ -289,7 +296,7 @@ func (r *Record) hasIncidents() bool {
 	return r.Format == FormatAlertmanager || r.Format == FormatPagerDuty
 }
 
-func (r *Record) sameReceiver(other *Record) bool {
+func (r *Record) hasSameReceiver(other *Record) bool {
 	return r.URL == other.URL && r.Format == other.Format
 }
 
@@ -319,7 +326,7 @@ func (r *Record) GoOn(old *Record) {
 		r.Checked = old.Checked
 	}
 
-	if !r.sameReceiver(old) {
+	if !r.hasSameReceiver(old) {
 		r.Causes = old.Firing()
 		for i := range r.Causes {
 			r.Causes[i].New = true

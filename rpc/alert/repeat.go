@@ -24,16 +24,16 @@ func (r *Record) repeat(found []Cause, now time.Time) (due bool) {
 	}
 	for i := range r.Causes {
 		c := &r.Causes[i]
-		f := find(found, c.ID)
+		f := findCause(found, c.ID)
 		if f == nil || c.New || c.Over {
 			continue
 		}
-		if c.Latest <= f.through && f.through < f.Latest && f.through != 0 { // acknowledged and failed again between two evaluations
+		if c.Latest <= f.acknowledgedThrough && f.acknowledgedThrough < f.Latest && f.acknowledgedThrough != 0 { // acknowledged and failed again between two evaluations
 			c.New, due = true, true
 			continue
 		}
 		quiet := now.Sub(cmp.Or(c.SentAt, r.SentAt)).Abs() // 0.5.0 did not record the time for each cause
-		again := f.until == 0 && quiet >= remindEvery
+		again := f.endedAt == 0 && quiet >= remindEvery
 		if c.Condition == omitted { // announce reports new members, and a reminder gives the count
 			c.New = again
 		} else if r.Format == FormatPagerDuty {

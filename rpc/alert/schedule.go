@@ -75,10 +75,10 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 	var checked task.Time
 	k.node.Machine(func(m *task.Machine) { checked = m.Now() })
 	if !wanted || k.schedules == nil {
-		k.problems, k.acknowledged = nil, nil
+		k.scheduleProblems, k.acknowledged = nil, nil
 	} else if problems, err := k.schedules.Unhealthy(ctx); err == nil {
-		k.problems = problems
-		k.checked = checked
+		k.scheduleProblems = problems
+		k.problemsReadAt = checked
 		k.acknowledged = map[string]bool{}
 		for i := range problems {
 			if problems[i].Acknowledged {
@@ -90,13 +90,13 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 
 // scheduleCauses returns a cause for each schedule that an alert covers, and that has been unhealthy since r.Checked.
 func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
-	for i := range k.problems {
-		p := &k.problems[i]
+	for i := range k.scheduleProblems {
+		p := &k.scheduleProblems[i]
 		if at := slices.IndexFunc(p.Queues, r.covers); at >= 0 && task.MatchAnyQueue(r.Schedules, p.Name) && (p.Until == 0 || p.Until > r.Checked) {
 			found = append(found, Cause{
 				Queue: p.Queues[at], Condition: Schedule, Value: 1, Since: now.UTC().Truncate(time.Second),
-				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), Latest: p.Latest, until: p.Until,
-				fingerprint: p.Fingerprint, through: p.Through,
+				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), Latest: p.Latest, endedAt: p.Until,
+				fingerprint: p.Fingerprint, acknowledgedThrough: p.Through,
 			})
 		}
 	}
@@ -111,8 +111,8 @@ func clipReason(reason string) string {
 func (k *Keeper) addAcknowledgements(r *Record) {
 	for i := range r.Causes {
 		c := &r.Causes[i]
-		if at := slices.IndexFunc(k.problems, func(p ScheduleProblem) bool { return p.Name == c.Schedule }); c.Over && at >= 0 {
-			c.Acknowledgement = k.problems[at].Acknowledgement
+		if at := slices.IndexFunc(k.scheduleProblems, func(p ScheduleProblem) bool { return p.Name == c.Schedule }); c.Over && at >= 0 {
+			c.Acknowledgement = k.scheduleProblems[at].Acknowledgement
 		}
 	}
 }

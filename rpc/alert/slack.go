@@ -14,19 +14,19 @@ var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "
 // slack returns the text for a chat. People read every message there, so it describes only the causes that have changed, and names the
 // others.
 func (m *message) slack() string {
-	if m.Status != firing {
+	if m.Status != statusFiring {
 		return slackEscaper.Replace(m.Text)
 	}
-	lines := m.news(func(c *Cause) string {
+	lines := m.newsLines(func(c *Cause) string {
 		if c.Over || m.dashboard == "" {
-			return c.line()
+			return c.listItem()
 		}
-		return c.line() + "\n  " + m.link(c)
+		return c.listItem() + "\n  " + m.link(c)
 	})
-	if known := m.known(); len(known) > 0 {
+	if known := m.knownCauses(); len(known) > 0 {
 		var names []string
 		for i := range known[:min(len(known), maxNamed)] {
-			names = append(names, known[i].name())
+			names = append(names, known[i].shortName())
 		}
 		if len(known) > maxNamed {
 			names = append(names, fmt.Sprintf("and %d more", len(known)-maxNamed))

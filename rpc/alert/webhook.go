@@ -21,17 +21,19 @@ const (
 	// sendTimeout is how long a webhook has to respond.
 	sendTimeout = 10 * time.Second
 
-	// maxURL is the length limit of a webhook's URL.
-	maxURL = 2048
+	// maxURLLength is the length limit of a webhook's URL.
+	maxURLLength = 2048
 )
 
 // CheckURL validates a webhook URL. The error does not quote the URL, which may contain a secret.
 func CheckURL(text string) error {
 	parsed, err := url.Parse(text)
+	isWebURL := err == nil && (parsed.Scheme == "http" || parsed.Scheme == "https")
 	switch {
-	case len(text) > maxURL:
-		return fmt.Errorf("it has %d characters (limit %d): use a shorter URL", len(text), maxURL)
-	case err != nil, parsed.Scheme != "http" && parsed.Scheme != "https", parsed.Hostname() == "":
+	case len(text) > maxURLLength:
+		return fmt.Errorf("it has %d characters (limit %d): use a shorter URL",
+			len(text), maxURLLength)
+	case !isWebURL || parsed.Hostname() == "":
 		return errors.New("want a URL such as https://hooks.example.com/path")
 	}
 	return nil
@@ -53,7 +55,7 @@ type message struct {
 	// cause remains.
 	Resolved []Cause `json:"resolved,omitempty"`
 
-	all []Cause // includes the recovered and the resolved causes
+	allCauses []Cause // includes the recovered and the resolved causes
 
 	// dashboard is the URL to which the notification links, or empty; see Keeper.LinkTo.
 	dashboard string
@@ -61,25 +63,26 @@ type message struct {
 
 // The statuses of a notification.
 const (
-	firing   = "firing"
-	resolved = "resolved"
-	test     = "test"
+	statusFiring   = "firing"
+	statusResolved = "resolved"
+	test           = "test"
 )
 
-// messages returns the webhook requests that deliver the record's undelivered notification.
+// buildMessages returns the webhook requests that deliver the record's undelivered notification.
 // PagerDuty gets one request for each cause that is marked as New or Over. The other formats get
 // one request for all causes.
-func (r *Record) messages(clusterID string, now time.Time) (messages []*message) {
+func (r *Record) buildMessages(clusterID string, now time.Time) (messages []*message) {
 	add := func(id string, causes ...Cause) {
 		part := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}
-		status := firing
+		status := statusFiring
 		if len(part.Firing()) == 0 {
-			status = resolved
+			status = statusResolved
 		}
-		messages = append(messages, part.message(status, clusterID, now))
+		messages = append(messages, part.buildMessage(status, clusterID, now))
 	}
 
-	if r.Format != FormatPagerDuty && (len(r.Causes) > 0 || !r.Shared) {
+	onlySharedIncident := len(r.Causes) == 0 && r.Shared
+	if r.Format != FormatPagerDuty && !onlySharedIncident {
 		add(r.Due, r.Causes...)
 	}
 	for _, c := range r.Causes {
@@ -96,8 +99,8 @@ func (r *Record) messages(clusterID string, now time.Time) (messages []*message)
 	return messages
 }
 
-// message builds a notification with the given status about the record's causes.
-func (r *Record) message(status, clusterID string, now time.Time) *message {
+// buildMessage builds a notification with the given status about the record's causes.
+func (r *Record) buildMessage(status, clusterID string, now time.Time) *message {
 	m := &message{
 		ID:        r.Due,
 		Alert:     r.Name,
@@ -114,21 +117,21 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 		return m
 	}
 
-	m.all = r.Causes
-	m.Resolved = filter(r.Causes, func(c Cause) bool { return c.Over })
-	if status == resolved && !slices.ContainsFunc(m.Resolved, isAcknowledged) {
+	m.allCauses = r.Causes
+	m.Resolved = filterCauses(r.Causes, func(c Cause) bool { return c.Over })
+	if status == statusResolved && !slices.ContainsFunc(m.Resolved, isAcknowledged) {
 		m.Text = title + " is over."
 		return m
 	}
 
-	news := m.news((*Cause).line)
-	known := m.section(" still fires:", m.known(), (*Cause).line)
+	news := m.newsLines((*Cause).listItem)
+	known := m.sectionLines(" still fires:", m.knownCauses(), (*Cause).listItem)
 	m.Text = strings.Join(slices.Concat(news, known), "\n")
 
 	// A recovered cause that the receiver already knows is left out of Causes, because its
 	// condition no longer holds. If that would leave a firing alert without any cause, all causes
 	// stay.
-	holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered })
+	holding := filterCauses(m.Causes, func(c Cause) bool { return c.New || !c.recovered })
 	if len(holding) > 0 {
 		m.Causes = holding
 	}
@@ -137,27 +140,32 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 
 func (m *message) title() string { return "Rowlock alert " + m.Alert }
 
-// known returns the firing causes of which the receiver has already been told.
-func (m *message) known() []Cause {
-	return filter(m.all, func(c Cause) bool { return !c.New && !c.Over && c.ID != test })
+// knownCauses returns the firing causes of which the receiver has already been told.
+func (m *message) knownCauses() []Cause {
+	isKnown := func(c Cause) bool { return !c.New && !c.Over && c.ID != test }
+	return filterCauses(m.allCauses, isKnown)
 }
 
-// news returns the lines about the causes that have begun or ended.
-func (m *message) news(line func(*Cause) string) []string {
-	begun := filter(m.Causes, func(c Cause) bool { return c.New })
-	ended := filter(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) })
-	acknowledged := filter(m.Resolved, isAcknowledged)
+// newsLines returns the lines about the causes that have begun or ended.
+func (m *message) newsLines(line func(*Cause) string) []string {
+	begun := filterCauses(m.Causes, func(c Cause) bool { return c.New })
+	ended := filterCauses(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) })
+	acknowledged := filterCauses(m.Resolved, isAcknowledged)
 	return slices.Concat(
-		m.section(" fires:", begun, line),
-		m.section(" no longer fires for:", ended, line),
-		m.section(" is acknowledged, but the problem continues:", acknowledged, line),
+		m.sectionLines(" fires:", begun, line),
+		m.sectionLines(" no longer fires for:", ended, line),
+		m.sectionLines(" is acknowledged, but the problem continues:", acknowledged, line),
 	)
 }
 
 func isAcknowledged(c Cause) bool { return c.Acknowledgement != nil }
 
-// section returns a heading and a line for each cause, or nothing if there is no cause.
-func (m *message) section(heading string, causes []Cause, line func(*Cause) string) (lines []string) {
+// sectionLines returns a heading and a line for each cause, or nothing if there is no cause.
+func (m *message) sectionLines(
+	heading string,
+	causes []Cause,
+	line func(*Cause) string,
+) (lines []string) {
 	if len(causes) > 0 {
 		lines = append(lines, m.title()+heading)
 	}
@@ -167,8 +175,8 @@ func (m *message) section(heading string, causes []Cause, line func(*Cause) stri
 	return lines
 }
 
-// line describes a cause as an item of a list.
-func (c *Cause) line() string {
+// listItem describes a cause as an item of a list.
+func (c *Cause) listItem() string {
 	// A cause counts as recovered when an evaluation no longer finds it. For these conditions, that
 	// proves that the problem has ended. For any other condition, the value may just be unknown, so
 	// the line does not say "ended".
@@ -177,15 +185,15 @@ func (c *Cause) line() string {
 	switch {
 	case c.Acknowledgement != nil: // the problem continues, so the line keeps its details
 	case c.Over:
-		return "- " + c.name()
+		return "- " + c.shortName()
 	case c.recovered && slices.Contains(definite, c.Condition):
 		return "- (ended) " + c.String()
 	}
 	return "- " + c.String()
 }
 
-// name identifies a cause in a notification, without its details.
-func (c *Cause) name() string {
+// shortName identifies a cause in a notification, without its details.
+func (c *Cause) shortName() string {
 	switch {
 	case c.isGroup():
 		return "a group of causes in queue " + c.Queue
@@ -210,10 +218,11 @@ func newClient(credentials outbound.Credentials, dialer network.Network) *http.C
 		config.Dial = dialer.Dial
 	}
 
+	refuseRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &http.Client{
 		Timeout:       sendTimeout,
 		Transport:     credentials.Transport(config),
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		CheckRedirect: refuseRedirect,
 	}
 }
 

@@ -27,7 +27,7 @@ func TestCheckURL(t *testing.T) {
 	for text, want := range map[string]bool{
 		"https://hooks.example.com/secret": true, "http://127.0.0.1:8080": true,
 		"": false, "hooks.example.com/secret": false, "file:///secret": false, "https:///secret": false, "https://a b/secret": false,
-		"https://a/secret" + strings.Repeat("b", maxURL): false,
+		"https://a/secret" + strings.Repeat("b", maxURLLength): false,
 	} {
 		if err := CheckURL(text); (err == nil) != want {
 			t.Errorf("%.60q: %v", text, err)
@@ -63,7 +63,7 @@ func TestSendFormatsAndErrors(t *testing.T) {
 	r := Record{Name: "a", Due: "a-1", Causes: []Cause{{Queue: "mail", Condition: DeadLetters, Value: 3, New: true}}}
 	send := func(url, format string) error {
 		r.URL, r.Format = url, format
-		return r.send(t.Context(), newSender(Credentials{}, nil), r.message(firing, "c", time.Unix(1_800_000_000, 0)))
+		return r.send(t.Context(), newSender(Credentials{}, nil), r.buildMessage(statusFiring, "c", time.Unix(1_800_000_000, 0)))
 	}
 	if err := send(server.URL+"/secret", FormatJSON); err != nil || body["id"] != "a-1" || body["status"] != "firing" || len(body["causes"].([]any)) != 1 {
 		t.Errorf("%v: %v", err, body)
@@ -93,7 +93,7 @@ func TestSendThroughProxy(t *testing.T) {
 	t.Setenv("NO_PROXY", "other.test")
 	send := func(host string) (url string, err error) {
 		r := Record{Name: "a", URL: strings.Replace(proxy.URL, "127.0.0.1", host, 1) + "/hook"}
-		return r.URL, r.send(t.Context(), newSender(Credentials{}, nil), r.message(firing, "c", time.Now()))
+		return r.URL, r.send(t.Context(), newSender(Credentials{}, nil), r.buildMessage(statusFiring, "c", time.Now()))
 	}
 	// Only the lower-case spelling is exempt from proxies. A request to a proxy has the whole URL as its target.
 	url, err := send("LOCALHOST")
@@ -113,7 +113,7 @@ func TestEndedQueueWarningsAreMarked(t *testing.T) {
 		ended := Cause{ID: condition + "/a", Queue: "a", Condition: condition}
 		current := Cause{ID: condition + "/b", Queue: "b", Condition: condition}
 		r := Record{Causes: []Cause{ended, current}}
-		text := r.observed([]Cause{current}).message(firing, "", time.Time{}).Text
+		text := r.forNotification([]Cause{current}).buildMessage(statusFiring, "", time.Time{}).Text
 		if !strings.Contains(text, "- (ended) a:") || !strings.Contains(text, "- b:") {
 			t.Errorf("%s: got %q, want only queue a marked as ended", condition, text)
 		}
