@@ -57,7 +57,7 @@ func backupHealth(b *BackupStatus, suspended bool, now time.Time) *pb.BackupHeal
 	}
 	last := "no valid backup is known"
 	if !b.Last.IsZero() {
-		last = "the last valid backup is from " + clock(b.Last.UnixMicro())
+		last = "the last valid backup is from " + timeText(b.Last.UnixMicro())
 		out.Overdue = now.Sub(b.Last) > b.Every+min(max(b.Every/2, minBackupMargin), maxBackupMargin)+b.Took
 	}
 	switch {
@@ -88,7 +88,7 @@ func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
 	out := &pb.BackupHealth{
 		Destination: a.To, LagSeconds: lag.Seconds(), Overdue: lag > a.Every+maxArchiveLag, LastSuccessAt: knownTime(a.Success),
 	}
-	behind := spanText(lag.Microseconds())
+	behind := durationText(lag.Microseconds())
 	switch {
 	case a.Active && a.Problem != "":
 		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)
@@ -100,7 +100,7 @@ func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
 	case lag > a.Every+archiveMargin:
 		out.Verdict, out.Reason = verdictUnknown, fmt.Sprintf("The destination is slow or down: the log archive is %s behind.", behind)
 	default:
-		out.Verdict, out.Reason = verdictOK, "The log is archived up to "+clock(a.At)+"."
+		out.Verdict, out.Reason = verdictOK, "The log is archived up to "+timeText(a.At)+"."
 	}
 	out.Unhealthy = isUnhealthy(out.GetVerdict())
 	return out

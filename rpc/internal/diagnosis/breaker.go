@@ -24,7 +24,7 @@ func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 	}
 	probe := "a probe may start now"
 	if breaker.NextProbe != 0 {
-		probe = "the next probe may start at " + clock(breaker.NextProbe)
+		probe = "the next probe may start at " + timeText(breaker.NextProbe)
 	}
 	text := "is waiting because " + e.breakerText(t.Queue, breaker) + "; " + probe
 	reason := &pb.Reason{Code: breakerOpen, Message: text + wayOut(t.Queue, breaker)}
@@ -46,11 +46,11 @@ func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 // breakerText describes an open breaker, with its last error if that may be quoted.
 func (e explainer) breakerText(queue string, breaker task.OpenBreaker) string {
 	last := "task " + breaker.LastTask.String()
-	if e.reads(queue) && breaker.LastError != "" {
+	if e.mayQuoteErrors(queue) && breaker.LastError != "" {
 		last += ", " + filter.ErrorSummary(e.View.BreakerError(breaker))
 	}
 	return fmt.Sprintf("the circuit breaker of %s has been open since %s (last failure: %s)",
-		targetText(breaker.Target, queue), clock(breaker.OpenedAt), last)
+		targetText(breaker.Target, queue), timeText(breaker.OpenedAt), last)
 }
 
 // wayOut returns a clause that says what closes a breaker. Words follow the command, so that the

@@ -13,6 +13,6 @@ func Deadline(s *task.Schedule) task.Duration {
 	if s.Policy.Deadline != 0 {
 		return s.Policy.Deadline
 	}
-	x := scheduleExam{of: s}
-	return s.Template.Delay + x.interval(cmp.Or(s.Next, s.UpdatedAt)) + usualWait
+	x := scheduleExam{schedule: s}
+	return s.Template.Delay + x.tickInterval(cmp.Or(s.Next, s.UpdatedAt)) + usualWait
 }

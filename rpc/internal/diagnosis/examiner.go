@@ -39,7 +39,8 @@ var ScheduleVerdicts = []string{
 
 func isUnhealthy(verdict string) bool {
 	switch verdict {
-	case verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker, verdictStopped, verdictStuck:
+	case verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker,
+		verdictStopped, verdictStuck:
 		return true
 	}
 	return false
@@ -59,8 +60,8 @@ type Examiner struct {
 	explainer
 	now task.Time
 
-	sessions []task.Session          // read on first use
-	unserved map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
+	sessions        []task.Session          // read on first use
+	noWorkerReasons map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
 }
 
 // workKind is what a worker must accept in order to take a task, apart from its labels.
@@ -69,14 +70,17 @@ type workKind struct {
 	failure     bool // the task is a failure task
 }
 
-// NewExaminer returns an Examiner. reads reports whether reasons may quote the errors of a queue's
-// tasks. keeper tracks the workers' sessions. Only the leader's keeper knows that a worker has
-// paused leasing, so other members report such a worker as being at capacity.
+// NewExaminer returns an Examiner. mayQuoteErrors reports whether reasons may quote the errors of a
+// queue's tasks. keeper tracks the workers' sessions. Only the leader's keeper knows that a worker
+// has paused leasing, so other members report such a worker as being at capacity.
 func NewExaminer(
-	view *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool,
+	view *raftfsm.View,
+	keeper *session.Keeper,
+	now time.Time,
+	mayQuoteErrors func(queue string) bool,
 ) *Examiner {
 	return &Examiner{
-		explainer: explainer{View: view, keeper: keeper, reads: reads},
+		explainer: explainer{View: view, keeper: keeper, mayQuoteErrors: mayQuoteErrors},
 		now:       max(now.UnixMicro(), view.Now()),
 	}
 }
@@ -85,36 +89,37 @@ func NewExaminer(
 // if reasons may not quote the errors of its queue.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
 	subject, _ := e.View.Machine.Task(id)
-	if !e.reads(subject.Queue) {
+	if !e.mayQuoteErrors(subject.Queue) {
 		subject.Errors = nil
 	}
 	return &subject
 }
 
-// noWorker returns why no connected worker can take a task, or nil if one can.
-func (e *Examiner) noWorker(subject *task.Task) *pb.Reason {
-	if e.unserved == nil {
+// noWorkerReason returns why no connected worker can take a task, or nil if one can.
+func (e *Examiner) noWorkerReason(subject *task.Task) *pb.Reason {
+	if e.noWorkerReasons == nil {
 		e.sessions = e.View.Sessions()
-		e.unserved = map[workKind]*pb.Reason{}
+		e.noWorkerReasons = map[workKind]*pb.Reason{}
 	}
 
 	// The key omits labels, so the result for a task that requires some is not cached.
 	key := workKind{queue: subject.Queue, kind: subject.Kind, failure: subject.Failure != nil}
-	if why, known := e.unserved[key]; known && len(subject.Require) == 0 {
-		return why
+	cacheable := len(subject.Require) == 0
+	if reason, known := e.noWorkerReasons[key]; known && cacheable {
+		return reason
 	}
 
-	_, why := fittingWorkers(e.sessions, subject)
-	if len(subject.Require) == 0 {
-		e.unserved[key] = why
+	_, reason := fittingWorkers(e.sessions, subject)
+	if cacheable {
+		e.noWorkerReasons[key] = reason
 	}
-	return why
+	return reason
 }
 
-// why returns the main reason that ExplainTask gives for a live task. For a pending task, it leaves
-// out two reasons: the position in the queue, which is expensive to count, and an open circuit
-// breaker, which breaker.go judges separately.
-func (e *Examiner) why(subject *task.Task) *pb.Reason {
+// mainReason returns the main reason that ExplainTask gives for a live task. For a pending task, it
+// leaves out two reasons: the position in the queue, which is expensive to count, and an open
+// circuit breaker, which breaker.go judges separately.
+func (e *Examiner) mainReason(subject *task.Task) *pb.Reason {
 	if _, suspended := e.View.Suspended(); suspended || subject.State != task.Pending {
 		return e.explain(subject)[0]
 	}
@@ -124,17 +129,17 @@ func (e *Examiner) why(subject *task.Task) *pb.Reason {
 	if held := e.holdReasons(subject); len(held) > 0 {
 		return held[0]
 	}
-	if none := e.noWorker(subject); none != nil {
-		return none
+	if noWorker := e.noWorkerReason(subject); noWorker != nil {
+		return noWorker
 	}
 	if limits := e.limitReasons(subject); len(limits) > 0 {
 		return limits[0]
 	}
-	if paused := e.pausedWorkers(subject); paused != nil {
+	if paused := e.pausedWorkersReason(subject); paused != nil {
 		return paused
 	}
-	if apart, _ := e.isolation(subject); apart != nil {
-		return apart
+	if isolation, _ := e.isolation(subject); isolation != nil {
+		return isolation
 	}
 
 	return &pb.Reason{
@@ -143,32 +148,32 @@ func (e *Examiner) why(subject *task.Task) *pb.Reason {
 	}
 }
 
-// cause says briefly why a task is unfinished. The task belongs to a run, which is the task,
+// whyUnfinished says briefly why a task is unfinished. The task belongs to a run, which is the task,
 // workflow or batch that one tick of a schedule created.
-func (e *Examiner) cause(id task.ID) string {
+func (e *Examiner) whyUnfinished(id task.ID) string {
 	switch subject := e.liveTask(id); subject.State {
 	case task.None:
 		return "A run is unfinished"
 	case task.Running:
-		elapsed := spanText(e.now - subject.StartedAt)
+		elapsed := durationText(e.now - subject.StartedAt)
 		return "A run has been running on worker " + subject.Worker + " for " + elapsed
 	default:
-		return causeOf(e.why(subject))
+		return causeSentence(e.mainReason(subject))
 	}
 }
 
-// causeOf rewrites a task's reason as a sentence about the cause. For example, "is waiting because
-// queue q is paused" becomes "Queue q is paused". It depends on the wording of the reasons in
-// task.go.
-func causeOf(why *pb.Reason) string {
-	paused := why.GetCode() == workersPaused || why.GetCode() == workersLimited
-	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && paused {
+// causeSentence rewrites a task's reason as a sentence about the cause. For example, "is waiting
+// because queue q is paused" becomes "Queue q is paused". It depends on the wording of the reasons
+// in task.go.
+func causeSentence(reason *pb.Reason) string {
+	paused := reason.GetCode() == workersPaused || reason.GetCode() == workersLimited
+	if _, cause, ok := strings.Cut(reason.GetMessage(), ", because "); ok && paused {
 		return "The workers are paused because " + cause
 	}
-	if cause, ok := strings.CutPrefix(why.GetMessage(), "is waiting because "); ok {
+	if cause, ok := strings.CutPrefix(reason.GetMessage(), "is waiting because "); ok {
 		return capitalized(strings.TrimSuffix(cause, "; it is kept until one does"))
 	}
-	return "A task " + why.GetMessage()
+	return "A task " + reason.GetMessage()
 }
 
 // FailureCause returns the cause of a live task's last failure.
@@ -196,8 +201,8 @@ func capitalized(text string) string {
 	return strings.ToUpper(text[:n]) + text[n:]
 }
 
-// spanText formats a duration for a reason.
-func spanText(duration task.Duration) string {
+// durationText formats a duration for a reason.
+func durationText(duration task.Duration) string {
 	length := time.Duration(duration) * time.Microsecond
 	if length < time.Second {
 		return length.Round(time.Millisecond).String()

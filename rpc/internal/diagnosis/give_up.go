@@ -41,7 +41,7 @@ func comingGiveUp(t *task.Task) []*pb.Reason {
 		return nil
 	}
 
-	limit := clock(t.GiveUpAt) + " (give_up_after)"
+	limit := timeText(t.GiveUpAt) + " (give_up_after)"
 	text := "gives up if it is waiting at " + limit
 	if t.State == task.Running {
 		text = "may finish this attempt, but is not started again after " + limit

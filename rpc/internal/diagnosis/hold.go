@@ -27,9 +27,9 @@ func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
 	}
 	end := "the hold is lifted"
 	if h.Until != 0 {
-		end = clock(h.Until)
+		end = timeText(h.Until)
 	}
-	text := fmt.Sprintf("%s until %s, because %s held %s at %s", subject, end, authorText(&h), targetText(h.Target, t.Queue), clock(h.SetAt))
+	text := fmt.Sprintf("%s until %s, because %s held %s at %s", subject, end, authorText(&h), targetText(h.Target, t.Queue), timeText(h.SetAt))
 	if h.Reason != "" {
 		text += fmt.Sprintf(" with the reason %q", h.Reason)
 	}

@@ -20,7 +20,7 @@ type leftover struct {
 // Leftovers returns a warning for each recent run that fails with an outdated definition, and one if s is paused and runs keep retrying.
 // s may be a stored schedule with another definition, as in a dry run.
 func (e *Examiner) Leftovers(s *task.Schedule) (warnings []string) {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s}
+	x := scheduleExam{Examiner: e, pastRuns: e.past(s), schedule: s}
 	for _, l := range slices.Concat(x.outdatedRuns(), x.retriesInPause()) {
 		warnings = append(warnings, l.text)
 	}
@@ -29,7 +29,7 @@ func (e *Examiner) Leftovers(s *task.Schedule) (warnings []string) {
 
 // PauseWarning names the runs of a paused schedule that keep retrying. It returns "" if there are none.
 func (e *Examiner) PauseWarning(s *task.Schedule) string {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s}
+	x := scheduleExam{Examiner: e, pastRuns: e.past(s), schedule: s}
 	if found := x.retriesInPause(); len(found) > 0 {
 		return found[0].text
 	}
@@ -62,7 +62,7 @@ func (x *scheduleExam) unfinishedRuns(createdBy task.Time) (runs []*period) {
 
 // retriesInPause describes the oldest run that keeps retrying although the schedule is paused, if there is one.
 func (x *scheduleExam) retriesInPause() []leftover {
-	if !x.of.Paused {
+	if !x.schedule.Paused {
 		return nil
 	}
 	runs := x.unfinishedRuns(math.MaxInt64)
@@ -73,7 +73,7 @@ func (x *scheduleExam) retriesInPause() []leftover {
 	oldest := runs[0]
 	id := cmp.Or(oldest.tasks.Retrying, oldest.tasks.Deferred)
 	text := fmt.Sprintf("the run of %s (task %s) keeps retrying during the pause: to end it, run '%s'",
-		clock(oldest.Nominal), id, cancelCommand(oldest))
+		timeText(oldest.Nominal), id, cancelCommand(oldest))
 	if len(runs) > 1 {
 		text += fmt.Sprintf("; the same applies to at least %s in the history", CountOf(len(runs)-1, "later run"))
 	}
@@ -83,13 +83,13 @@ func (x *scheduleExam) retriesInPause() []leftover {
 // outdatedRuns describes the runs with a task that has failed or lacks a worker, and whose payload, kind or queue is outdated.
 func (x *scheduleExam) outdatedRuns() (found []leftover) {
 	// In a run that is newer than the definition, any difference is an operator's correction of the task.
-	for _, run := range x.unfinishedRuns(x.of.UpdatedAt) {
-		drift, ok := x.View.FirstDrift(x.of, &run.Run, x.troubledTasks(&run.tasks))
+	for _, run := range x.unfinishedRuns(x.schedule.UpdatedAt) {
+		drift, ok := x.View.FirstDrift(x.schedule, &run.Run, x.troubledTasks(&run.tasks))
 		if !ok {
 			continue
 		}
 		text := fmt.Sprintf("the run of %s (task %s) is unfinished, and differs from the schedule in its %s: to keep its period, %s",
-			clock(run.Nominal), drift.ID, outdatedFields(drift), x.remedy(run, drift))
+			timeText(run.Nominal), drift.ID, outdatedFields(drift), x.remedy(run, drift))
 		if x.tickMayReplace(run, drift) {
 			text += "; if no worker can run it, the next tick may cancel it, and its period then needs a backfill"
 		}
@@ -100,7 +100,7 @@ func (x *scheduleExam) outdatedRuns() (found []leftover) {
 
 // tickMayReplace reports whether a tick can replace an outdated run. Whether it does depends on the workers at that time.
 func (x *scheduleExam) tickMayReplace(run *period, drift task.Drift) bool {
-	holdsBackTicks := run.open && x.of.Policy.Overlap == task.OverlapSkip
+	holdsBackTicks := run.open && x.schedule.Policy.Overlap == task.OverlapSkip
 	return holdsBackTicks && run.Group == task.NoGroup && (drift.Kind || drift.Payload || drift.Removed)
 }
 
@@ -114,7 +114,7 @@ func (x *scheduleExam) troubledTasks(tasks *task.RunTasks) []task.ID {
 		if id == 0 {
 			continue
 		}
-		if t := x.liveTask(id); t.Unreached.Since != 0 || x.noWorker(t) != nil {
+		if t := x.liveTask(id); t.Unreached.Since != 0 || x.noWorkerReason(t) != nil {
 			ids = append(ids, id)
 		}
 	}
@@ -158,12 +158,12 @@ func (x *scheduleExam) remedy(run *period, drift task.Drift) string {
 
 // replacement says how to start a run again from the current definition. Only a tick of that definition can be backfilled.
 func (x *scheduleExam) replacement(run *period) string {
-	afterEnd := x.of.Spec.End != 0 && run.Nominal > x.of.Spec.End
+	afterEnd := x.schedule.Spec.End != 0 && run.Nominal > x.schedule.Spec.End
 	if afterEnd || x.tickAfter(run.Nominal-1) != run.Nominal {
 		return fmt.Sprintf("let a worker finish it as it is, or run '%s' and enqueue its work yourself", cancelCommand(run))
 	}
 	tick := time.UnixMicro(run.Nominal).UTC().Format(time.RFC3339)
-	return fmt.Sprintf("start it over with '%s' and 'rowlock schedule backfill %s --from %s --to %s'", cancelCommand(run), x.of.Name, tick, tick)
+	return fmt.Sprintf("start it over with '%s' and 'rowlock schedule backfill %s --from %s --to %s'", cancelCommand(run), x.schedule.Name, tick, tick)
 }
 
 func cancelCommand(run *period) string {

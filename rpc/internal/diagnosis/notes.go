@@ -9,12 +9,12 @@ import (
 // isAcknowledged reports whether an operator had seen a problem. Members disagree by a few seconds on when a wait began, so a wait is
 // compared with the time of the acknowledgement, which keeps it acknowledged under the next leader.
 func (f *finding) isAcknowledged(notes *task.ScheduleNotes) bool {
-	return notes.Through != 0 && f.began <= notes.Through && f.stuckAt <= notes.Acknowledgement.At
+	return notes.Through != 0 && f.worsenedAt <= notes.Through && f.stuckAt <= notes.Acknowledgement.At
 }
 
 // lastFailure returns when a run last failed, apart from the attempts that an acknowledgement covers.
 func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time {
-	if x.View.RetriesAcknowledged(x.of.Name, run) {
+	if x.View.RetriesAcknowledged(x.schedule.Name, run) {
 		return tasks.LastDeath
 	}
 	return tasks.LastFailure
@@ -23,7 +23,7 @@ func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time 
 // hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. An
 // operator who acknowledges a run's retries expects it to be late, but not to hang.
 func (x *scheduleExam) hasDeadlinePerAttempt(run task.ID) bool {
-	return x.of.Policy.Deadline == 0 && x.View.RetriesAcknowledged(x.of.Name, run)
+	return x.schedule.Policy.Deadline == 0 && x.View.RetriesAcknowledged(x.schedule.Name, run)
 }
 
 // lateSince returns when a late run became a problem, for the comparison with an acknowledgement.
@@ -39,7 +39,7 @@ func (x *scheduleExam) hungAttempt(run *period) (started, deadline task.Time) {
 	if !x.hasDeadlinePerAttempt(run.ID) {
 		return 0, 0
 	}
-	allowed := usualWait + x.interval(run.Nominal)
+	allowed := usualWait + x.tickInterval(run.Nominal)
 	for _, at := range run.tasks.Starts {
 		if at > started && x.now > at+allowed {
 			started = at

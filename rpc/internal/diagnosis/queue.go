@@ -50,7 +50,7 @@ func (e *Examiner) JudgeQueue(queue *task.Queue) *pb.QueueHealth {
 	unreached := e.View.UnreachedTasks(queue.Name, e.now)
 	if unreached.ID != 0 && e.now-unreached.Since >= task.UnreachedGrace {
 		cause := "A task cannot reach its handler"
-		if e.reads(queue.Name) {
+		if e.mayQuoteErrors(queue.Name) {
 			cause += ", because " + e.liveTask(unreached.ID).Unreached.Reason
 		}
 		return &pb.QueueHealth{
@@ -59,7 +59,7 @@ func (e *Examiner) JudgeQueue(queue *task.Queue) *pb.QueueHealth {
 			TaskId:    unreached.ID.String(),
 			Code:      "handler_unreached",
 			Reason: fmt.Sprintf("%s (task %s has been postponed for %s).",
-				cause, unreached.ID, spanText(e.now-unreached.Since)),
+				cause, unreached.ID, durationText(e.now-unreached.Since)),
 		}
 	}
 
@@ -96,8 +96,9 @@ func (e *Examiner) waitHealth(
 		return &pb.QueueHealth{Verdict: verdictOK}
 	}
 
-	why := e.why(e.liveTask(id))
-	verdict := e.queueVerdict(queue, why, e.now-eligible >= usualWait)
+	reason := e.mainReason(e.liveTask(id))
+	waitedLong := e.now-eligible >= usualWait
+	verdict := e.queueVerdict(queue, reason, waitedLong)
 	if verdict == verdictOK {
 		return &pb.QueueHealth{Verdict: verdictOK}
 	}
@@ -106,17 +107,17 @@ func (e *Examiner) waitHealth(
 		Verdict:   verdict,
 		Unhealthy: isUnhealthy(verdict),
 		TaskId:    id.String(),
-		Code:      why.GetCode(),
+		Code:      reason.GetCode(),
 		Reason: fmt.Sprintf("%s (task %s has waited for %s).",
-			causeOf(why), id, spanText(e.now-since)),
+			causeSentence(reason), id, durationText(e.now-since)),
 	}
 }
 
-// queueVerdict classifies why a queue's oldest pending task waits. long is set if it has waited for
-// longer than usualWait.
-func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) string {
+// queueVerdict classifies why a queue's oldest pending task waits. waitedLong is set if the task
+// has waited for at least usualWait.
+func (e *Examiner) queueVerdict(queue *task.Queue, reason *pb.Reason, waitedLong bool) string {
 	idle := queue.Live[task.Running] == 0
-	switch why.GetCode() {
+	switch reason.GetCode() {
 	case "no_worker":
 		return verdictNoWorker
 	case "no_worker_for_kind", "no_capable_worker", workersPaused:
@@ -126,16 +127,17 @@ func (e *Examiner) queueVerdict(queue *task.Queue, why *pb.Reason, long bool) st
 		// is scheduled to run later, as during a backoff. The queue is stuck if the holder runs at
 		// least usualWait from now, or if the wait has been long and either the holder is scheduled
 		// or no task is running.
-		backoff := why.GetUntil() != nil
-		longBackoff := backoff && why.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
-		if longBackoff || (long && (idle || backoff)) {
+		holderScheduled := reason.GetUntil() != nil
+		holderRunsMuchLater := holderScheduled &&
+			reason.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
+		if holderRunsMuchLater || (waitedLong && (idle || holderScheduled)) {
 			return verdictStuck
 		}
 	case workersBusy, isolated:
 		switch {
 		// Waiting briefly for a worker is normal. After a long wait, the queue is busy if any of
 		// its tasks is running, and stuck if none is.
-		case !long:
+		case !waitedLong:
 			return verdictOK
 		case idle:
 			return verdictStuck

@@ -69,7 +69,7 @@ func (e *Examiner) failing(q *task.Queue, streak task.FailureStreak) Symptom {
 		tasks = fmt.Sprint(streak.Tasks, " tasks")
 	}
 	s.Warning = fmt.Sprintf("%d attempts of %s have failed in the last %s, and no task outside a schedule has succeeded%s.",
-		streak.Failures, tasks, spanText(e.now-s.Since), e.lastFailure(q, s.Task))
+		streak.Failures, tasks, durationText(e.now-s.Since), e.lastFailure(q, s.Task))
 	return s
 }
 
@@ -78,7 +78,7 @@ func (e *Examiner) lastFailure(q *task.Queue, id task.ID) string {
 	switch {
 	case id == 0:
 		return ""
-	case !e.reads(q.Name):
+	case !e.mayQuoteErrors(q.Name):
 		return fmt.Sprintf(" (last: task %s)", id)
 	}
 	return fmt.Sprintf(" (last: task %s, %s)", id, e.FailureCause(id))
@@ -91,7 +91,7 @@ func (e *Examiner) hung(q *task.Queue) Symptom {
 	if s.Task != 0 && e.now-s.Since >= hungAfter {
 		s.Warning = fmt.Sprintf("Tasks are due, but no running task has a timeout, and none has shown progress for %s (such as task %s). "+
 			"See 'rowlock stuck list'; if they are meant to run this long, give them a timeout or report their progress.",
-			spanText(e.now-s.Since), s.Task)
+			durationText(e.now-s.Since), s.Task)
 	}
 	return s
 }

@@ -8,7 +8,7 @@ import (
 func (x *scheduleExam) overdueRetry(run *period) (id task.ID, since task.Time) {
 	for i := range run.tasks.Retries {
 		r := &run.tasks.Retries[i]
-		at := max(r.FailedAt, run.Created+x.of.Template.Delay+usualWait)
+		at := max(r.FailedAt, run.Created+x.schedule.Template.Delay+usualWait)
 		if r.Failures == 1 {
 			at = firstRetryDue(r, x.waits.wasPostponed(r))
 		}

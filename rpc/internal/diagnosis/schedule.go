@@ -29,9 +29,9 @@ import (
 //   - "A minute" is usualWait.
 //
 // Each recent run (runs.go) and each lost or unfired tick (ticks.go) is judged on its own, and may
-// yield a finding. report then chooses the finding that becomes the verdict. Problems that have
-// ended are found too, because the alerts (watch.go) must not miss one that began and ended between
-// two examinations.
+// yield a finding. buildReport then chooses the finding that becomes the verdict. Problems that
+// have ended are found too, because the alerts (watch.go) must not miss one that began and ended
+// between two examinations.
 
 // maxInterval limits the interval between ticks that counts toward a run's default deadline. The
 // limit is a day, so that the hung run of a monthly schedule is not reported a month later.
@@ -42,18 +42,18 @@ type finding struct {
 	verdict, reason string
 	task            task.ID // the task that shows the problem, or 0
 	since           task.Time
-	until           task.Time // when a success ended the problem, or 0
+	endedAt         task.Time // when a success ended the problem, or 0
 
 	// early is set if the run is in trouble but still has time. Such a finding is mentioned in the
 	// reason, but does not make the schedule unhealthy.
 	early bool
 
-	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline. An
+	// worsenedAt is when the problem last got worse, by a failure, a lost tick or a missed deadline. An
 	// acknowledgement does not cover a problem that got worse after it.
 	//
-	// stuckAt is when the run's obstacle had lasted for a minute, or 0. It is separate from began
+	// stuckAt is when the run's obstacle had lasted for a minute, or 0. It is separate from worsenedAt
 	// because each member measures it for itself, and the results differ by a few seconds.
-	began, stuckAt task.Time
+	worsenedAt, stuckAt task.Time
 
 	// fingerprint identifies the task's last error without quoting it. Only Watch.Examine sets it.
 	fingerprint string
@@ -75,7 +75,13 @@ func problemOf(
 	if len(effects) > 0 {
 		cause += " (" + strings.Join(effects, "; ") + ")"
 	}
-	return &finding{verdict: verdict, task: id, since: since, began: since, reason: cause + "."}
+	return &finding{
+		verdict:    verdict,
+		task:       id,
+		since:      since,
+		worsenedAt: since,
+		reason:     cause + ".",
+	}
 }
 
 // scheduleExam examines one schedule. The schedule is unhealthy for these causes and no others:
@@ -90,7 +96,7 @@ func problemOf(
 type scheduleExam struct {
 	*Examiner
 	*pastRuns
-	of       *task.Schedule // the schedule that is examined
+	schedule *task.Schedule // the schedule that is examined
 	waits    *Waits
 	notes    task.ScheduleNotes
 	calendar *cron.Schedule // parsed on first use
@@ -110,9 +116,9 @@ type ScheduleReport struct {
 
 	notes task.ScheduleNotes
 
-	// acknowledged is the reason of the main problem if every current problem is acknowledged, and
+	// acknowledgedReason is the reason of the main problem if every current problem is acknowledged, and
 	// otherwise empty.
-	acknowledged string
+	acknowledgedReason string
 }
 
 // Schedule determines a schedule's health.
@@ -120,7 +126,7 @@ func (e *Examiner) Schedule(schedule *task.Schedule, waits *Waits) ScheduleRepor
 	exam := scheduleExam{
 		Examiner: e,
 		pastRuns: e.past(schedule),
-		of:       schedule,
+		schedule: schedule,
 		waits:    waits,
 		notes:    e.View.ScheduleNotes(schedule.Name),
 	}
@@ -148,19 +154,19 @@ func (e *Examiner) Schedule(schedule *task.Schedule, waits *Waits) ScheduleRepor
 		health.LastSuccess = exam.view(&period{Run: exam.success}, e.now)
 	}
 	health.Slow = health.GetLastRun().GetSlow() || exam.isSlow(&exam.oldest, e.now)
-	return exam.report(health)
+	return exam.buildReport(health)
 }
 
-// report adds the verdict to a schedule's health. A problem that is not acknowledged takes
+// buildReport adds the verdict to a schedule's health. A problem that is not acknowledged takes
 // precedence over those that are.
-func (x *scheduleExam) report(health *pb.ScheduleHealth) ScheduleReport {
+func (x *scheduleExam) buildReport(health *pb.ScheduleHealth) ScheduleReport {
 	problems := x.summarizeProblems()
 	chosen := cmp.Or(problems.current, problems.acknowledged)
 	if chosen != nil {
 		health.Unhealthy = true
-		health.LatestProblemAt = message.Timestamp(problems.began)
+		health.LatestProblemAt = message.Timestamp(problems.worsenedAt)
 	} else {
-		chosen = x.noProblem()
+		chosen = x.judgeWithoutProblem()
 		if problems.early != nil {
 			chosen.task = problems.early.task
 			chosen.reason += " " + problems.early.reason
@@ -178,7 +184,7 @@ func (x *scheduleExam) report(health *pb.ScheduleHealth) ScheduleReport {
 		notes:          x.notes,
 	}
 	if chosen == problems.acknowledged {
-		report.acknowledged = chosen.reason
+		report.acknowledgedReason = chosen.reason
 		health.Acknowledgement = viewNote(&x.notes.Acknowledgement)
 		health.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
 	}
@@ -205,28 +211,28 @@ type problemSummary struct {
 	early        *finding // is only a remark
 	ended        *finding // ended last, of those that are not acknowledged
 
-	latest task.Time // when the newest problem that is not acknowledged began
-	began  task.Time // when any problem last got worse
+	latest     task.Time // when the newest problem that is not acknowledged began
+	worsenedAt task.Time // when any problem last got worse
 }
 
 // summarizeProblems sorts the schedule's problems into classes.
 func (x *scheduleExam) summarizeProblems() (summary problemSummary) {
-	for _, problem := range x.problems() {
+	for _, problem := range x.findProblems() {
 		if problem.early {
 			summary.early = cmp.Or(summary.early, problem)
 			continue
 		}
 
-		summary.began = max(summary.began, problem.began, problem.stuckAt)
+		summary.worsenedAt = max(summary.worsenedAt, problem.worsenedAt, problem.stuckAt)
 		switch {
 		case problem.isAcknowledged(&x.notes):
-			if problem.until == 0 {
+			if problem.endedAt == 0 {
 				summary.acknowledged = cmp.Or(summary.acknowledged, problem)
 			}
 			continue
-		case problem.until == 0:
+		case problem.endedAt == 0:
 			summary.current = cmp.Or(summary.current, problem)
-		case summary.ended == nil || problem.until > summary.ended.until:
+		case summary.ended == nil || problem.endedAt > summary.ended.endedAt:
 			summary.ended = problem
 		}
 
@@ -237,15 +243,15 @@ func (x *scheduleExam) summarizeProblems() (summary problemSummary) {
 	return summary
 }
 
-// problems judges each run and tick on its own, so that none hides another. The findings are sorted
-// by verdict, in the order of precedence that health.proto gives.
-func (x *scheduleExam) problems() []*finding {
-	if x.of.Paused {
+// findProblems judges each run and tick on its own, so that none hides another. The findings are
+// sorted by verdict, in the order of precedence that health.proto gives.
+func (x *scheduleExam) findProblems() []*finding {
+	if x.schedule.Paused {
 		return nil
 	}
-	if x.of.Ended == task.EndedByFailures {
-		effect := "the schedule stopped after " + CountOf(x.of.Failures, "failed run")
-		return []*finding{x.failure(verdictStopped, &x.outcome.Run, effect)}
+	if x.schedule.Ended == task.EndedByFailures {
+		effect := "the schedule stopped after " + CountOf(x.schedule.Failures, "failed run")
+		return []*finding{x.judgeFailed(verdictStopped, &x.outcome.Run, effect)}
 	}
 
 	var found []*finding
@@ -274,12 +280,13 @@ func (x *scheduleExam) problems() []*finding {
 
 // age returns the time from the end of a run's initial delay until at.
 func (x *scheduleExam) age(run *task.Run, at task.Time) task.Duration {
-	return at - run.Created - x.of.Template.Delay
+	return at - run.Created - x.schedule.Template.Delay
 }
 
 // isLate reports whether a run's deadline had passed at the given time.
 func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
-	if x.of.Policy.Deadline == 0 && x.age(run, at) <= usualWait { // most runs need no calendar
+	// Most runs need no calendar.
+	if x.schedule.Policy.Deadline == 0 && x.age(run, at) <= usualWait {
 		return false
 	}
 	return at > x.deadlineOf(run)
@@ -287,18 +294,22 @@ func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
 
 // deadlineOf returns the time after which a run is late. A declared deadline counts from the run's
 // tick. By default, a run has one interval between ticks plus a minute, from the end of its delay.
+//
+// For example, an hourly schedule without a delay creates a run at 12:00:05 for the tick of 12:00.
+// By default, the run is late after 13:01:05. With a deadline of ten minutes, it is late after
+// 12:10:00.
 func (x *scheduleExam) deadlineOf(run *task.Run) task.Time {
-	if deadline := x.of.Policy.Deadline; deadline != 0 {
+	if deadline := x.schedule.Policy.Deadline; deadline != 0 {
 		return cmp.Or(run.Nominal, run.Created) + deadline
 	}
-	return run.Created + x.of.Template.Delay + usualWait + x.interval(run.Nominal)
+	return run.Created + x.schedule.Template.Delay + usualWait + x.tickInterval(run.Nominal)
 }
 
 // tickAfter returns the schedule's first tick after a time, or 0 if there is none or its expression
 // cannot be evaluated.
 func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 	if x.calendar == nil {
-		spec := x.of.Spec
+		spec := x.schedule.Spec
 		spec.End = 0 // the last tick has an interval too
 		parsed, err := cron.Stored(&spec)
 		if err != nil {
@@ -307,14 +318,14 @@ func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 		x.calendar = parsed
 	}
 
-	tick, _ := x.calendar.Tick(x.of.Name, after)
+	tick, _ := x.calendar.Tick(x.schedule.Name, after)
 	return tick
 }
 
-// interval returns the time from the tick at nominal to the next tick, up to maxInterval. A run
+// tickInterval returns the time from the tick at nominal to the next tick, up to maxInterval. A run
 // that was triggered manually has no tick of its own, and gets the interval of the tick that
 // follows it.
-func (x *scheduleExam) interval(nominal task.Time) task.Duration {
+func (x *scheduleExam) tickInterval(nominal task.Time) task.Duration {
 	tick := x.tickAfter(nominal - 1)
 	if next := x.tickAfter(tick); tick != 0 && next != 0 {
 		return min(next-tick, maxInterval)
@@ -326,35 +337,39 @@ func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 // finding if the run is in trouble but still has time.
 func (x *scheduleExam) judgeOpen(run *period) *finding {
 	// Find what is wrong with the run. retrying is a task that has been retrying for too long, and
-	// retryDue is when that became a problem. held is the run's obstacle, or nil.
+	// retryDue is when that became a problem. trouble starts as the run's obstacle, or nil, and
+	// becomes the cause that the finding reports.
 	retrying, retryDue := x.overdueRetry(run)
-	held := x.obstacle(&run.tasks)
+	trouble := x.findObstacle(&run.tasks)
 	failed := cmp.Or(run.tasks.Dead, retrying, run.tasks.Retrying)
 	pastFirstMinute := x.age(&run.Run, x.now) >= usualWait
-	stuck := held != nil && pastFirstMinute && x.now-x.waits.heldSince(run) >= usualWait
+	stuck := trouble != nil && pastFirstMinute && x.now-x.waits.obstacleSince(run) >= usualWait
 	late := x.isLate(&run.Run, x.now)
 
-	// due is set if the run makes the schedule unhealthy. A missed deadline or a dead letter always
-	// does. A minute of being stuck or retrying does only if the schedule declares no deadline.
-	defaultDeadline := x.of.Policy.Deadline == 0
-	due := late || run.tasks.Dead != 0 || (defaultDeadline && (stuck || retrying != 0))
+	// A missed deadline or a dead letter always makes the schedule unhealthy. A minute of being stuck
+	// or retrying does so only if the schedule declares no deadline.
+	defaultDeadline := x.schedule.Policy.Deadline == 0
+	hasDeadLetter := run.tasks.Dead != 0
+	stuckOrRetrying := stuck || retrying != 0
+	unhealthy := late || hasDeadLetter || (defaultDeadline && stuckOrRetrying)
 
 	var effects []string
-	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {
+	if blocked := x.describeBlockedTicks(); blocked != "" && run.ID == x.oldest.ID {
 		effects = append(effects, blocked)
 	}
 
 	// A failure is the cause, unless the run has lacked a worker for a minute.
+	stuckWithoutWorker := stuck && trouble.verdict == verdictNoWorker
 	switch {
-	case failed != 0 && (!stuck || held.verdict != verdictNoWorker):
-		held = &obstacle{verdictFailing, failed, failureCause(x.liveTask(failed))}
-	case held == nil && !due && len(effects) == 0:
+	case failed != 0 && !stuckWithoutWorker:
+		trouble = &obstacle{verdictFailing, failed, failureCause(x.liveTask(failed))}
+	case trouble == nil && !unhealthy && len(effects) == 0:
 		return nil
-	case held == nil:
-		held = &obstacle{verdictOverdue, run.example(), x.cause(run.example())}
+	case trouble == nil:
+		trouble = &obstacle{verdictOverdue, run.exampleTask(), x.whyUnfinished(run.exampleTask())}
 	}
-	if len(effects) > 0 && held.verdict != verdictNoWorker {
-		held.verdict = verdictBlocked
+	if len(effects) > 0 && trouble.verdict != verdictNoWorker {
+		trouble.verdict = verdictBlocked
 	}
 
 	// Determine when the problem last got worse, which decides whether an acknowledgement covers
@@ -365,7 +380,7 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 		began = max(began, x.lateSince(&run.Run))
 	}
 	if started, deadline := x.hungAttempt(run); started != 0 {
-		effects = append(effects, "an attempt has been running for "+spanText(x.now-started))
+		effects = append(effects, "an attempt has been running for "+durationText(x.now-started))
 		if deadline > x.notes.Acknowledgement.At {
 			// The attempt began to hang after the acknowledgement, so the problem is new. The run's
 			// last failure is included, so that the next acknowledgement covers the failures again.
@@ -373,24 +388,24 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 		}
 	}
 
-	problem := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
-	problem.early = !due
-	problem.began = began
+	problem := problemOf(trouble.verdict, run.Nominal, trouble.task, trouble.cause, effects...)
+	problem.early = !unhealthy
+	problem.worsenedAt = began
 	if defaultDeadline {
 		// Retrying for too long makes the problem worse, unless an operator has acknowledged the
 		// retries of this run.
-		if !x.View.RetriesAcknowledged(x.of.Name, run.ID) {
-			problem.began = max(began, retryDue)
+		if !x.View.RetriesAcknowledged(x.schedule.Name, run.ID) {
+			problem.worsenedAt = max(began, retryDue)
 		}
 		if stuck {
-			problem.stuckAt = x.waits.heldSince(run) + usualWait
+			problem.stuckAt = x.waits.obstacleSince(run) + usualWait
 		}
 	}
 	return problem
 }
 
-// example returns the task that best explains why a run is unfinished.
-func (p *period) example() task.ID {
+// exampleTask returns the task that best explains why a run is unfinished.
+func (p *period) exampleTask() task.ID {
 	pending := task.ID(0)
 	if len(p.tasks.Pending) > 0 {
 		pending = p.tasks.Pending[0]
@@ -398,12 +413,13 @@ func (p *period) example() task.ID {
 	return cmp.Or(p.tasks.Running, pending, p.tasks.Waiting)
 }
 
-// blockedTicks describes the ticks that the oldest unfinished run holds back, if there are any.
-func (x *scheduleExam) blockedTicks() string {
+// describeBlockedTicks describes the ticks that the oldest unfinished run holds back, if there are
+// any.
+func (x *scheduleExam) describeBlockedTicks() string {
 	switch latest := &x.periods[0]; {
 	case isOverlap(&latest.latest):
 		return CountOf(latest.lost, "tick") + " skipped"
-	case x.of.Queued != 0 && x.now-x.of.Queued > x.of.Spec.Jitter+usualWait:
+	case x.schedule.Queued != 0 && x.now-x.schedule.Queued > x.schedule.Spec.Jitter+usualWait:
 		return "the next tick waits"
 	}
 	return ""
@@ -415,7 +431,7 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 	until := x.nextSuccess(run.ID, run.Ended)
 	switch {
 	case run.State == task.DeadLetter:
-		problem = x.failure(verdictFailing, run)
+		problem = x.judgeFailed(verdictFailing, run)
 	case run.Superseded:
 		return x.judgeSuperseded(run)
 	case run.State != task.Completed, !x.endedLate(run, until):
@@ -425,11 +441,12 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 		// was open or a dead letter, and the success that repairs it must not cause another alert.
 		return nil
 	default:
-		cause := "A run took " + spanText(run.Ended-run.Created)
-		problem = problemOf(verdictOverdue, run.Nominal, 0, cause, "it succeeded after its deadline")
-		problem.began = x.lateSince(run)
+		cause := "A run took " + durationText(run.Ended-run.Created)
+		problem = problemOf(verdictOverdue, run.Nominal, 0, cause,
+			"it succeeded after its deadline")
+		problem.worsenedAt = x.lateSince(run)
 	}
-	problem.until = until
+	problem.endedAt = until
 	return problem
 }
 
@@ -437,7 +454,7 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (problem *finding) {
 // run's deadline. Work that was done before the schedule was last changed is never late, because
 // the deadline may have been different then.
 func (x *scheduleExam) endedLate(run *task.Run, done task.Time) bool {
-	return done >= x.of.UpdatedAt && x.isLate(run, done)
+	return done >= x.schedule.UpdatedAt && x.isLate(run, done)
 }
 
 // judgeSuperseded judges a run that the overlap policy cancelled. It has missed its deadline unless
@@ -459,28 +476,29 @@ func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 	waiting := *run
 	until := x.nextSuccess(run.ID, run.Ended)
 	if until == 0 && superseded >= task.KeptRuns {
-		waiting.Nominal = min(run.Nominal, max(x.success.Ended, x.of.UpdatedAt))
+		waiting.Nominal = min(run.Nominal, max(x.success.Ended, x.schedule.UpdatedAt))
 		waiting.Created = waiting.Nominal
 	}
 	if !x.endedLate(&waiting, cmp.Or(until, x.now)) {
 		return nil
 	}
 
-	held := &obstacle{
+	trouble := &obstacle{
 		verdict: verdictOverdue,
 		cause:   "A run did not finish before a later tick cancelled it",
 	}
 	if until == 0 {
-		held = cmp.Or(x.obstacle(&x.oldest.tasks), held)
+		trouble = cmp.Or(x.findObstacle(&x.oldest.tasks), trouble)
 	}
-	problem := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
-	problem.until = until
-	problem.began = x.lateSince(&waiting)
+	problem := problemOf(trouble.verdict, run.Nominal, trouble.task, trouble.cause,
+		"the deadline has passed")
+	problem.endedAt = until
+	problem.worsenedAt = x.lateSince(&waiting)
 	return problem
 }
 
-// failure explains a run that ended as a dead letter.
-func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string) *finding {
+// judgeFailed explains a run that ended as a dead letter.
+func (x *scheduleExam) judgeFailed(verdict string, run *task.Run, effects ...string) *finding {
 	tasks := x.View.RunTasks(run.ID, run.Group)
 	id := run.ID
 	if run.Group != task.NoGroup {
@@ -492,14 +510,16 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 	// If the task expired before it started, the real cause may be a lack of workers. A dead letter
 	// may have been moved to another queue, so the workers of its original queue are checked.
 	dead.Queue = cmp.Or(dead.OriginQueue, dead.Queue)
-	if dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead) && verdict == verdictFailing {
-		if why := x.noWorker(dead); why != nil {
-			problem = problemOf(verdictNoWorker, run.Ended, id, causeOf(why), passedLimit(dead))
+	expiredUnstarted := dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead)
+	if expiredUnstarted && verdict == verdictFailing {
+		if reason := x.noWorkerReason(dead); reason != nil {
+			cause := causeSentence(reason)
+			problem = problemOf(verdictNoWorker, run.Ended, id, cause, passedLimit(dead))
 		}
 	}
 
 	// The dead letter may have been retried, and failed again.
-	problem.began = max(run.Ended, x.lastFailure(run.ID, &tasks))
+	problem.worsenedAt = max(run.Ended, x.lastFailure(run.ID, &tasks))
 	return problem
 }
 
@@ -515,34 +535,37 @@ func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
 	return at
 }
 
-// noProblem returns the verdict on a schedule that shows no problem. It is ok only if a success is
-// known.
-func (x *scheduleExam) noProblem() *finding {
+// judgeWithoutProblem returns the verdict on a schedule that shows no problem. It is ok only if a
+// success is known.
+func (x *scheduleExam) judgeWithoutProblem() *finding {
 	last := &x.outcome
 	if i := slices.IndexFunc(x.periods, func(p period) bool { return p.hasEnded() }); i >= 0 {
 		last = &x.periods[i]
 	}
 
+	noRunEnded := last.ID == 0
+	historyTrimmed := x.schedule.LedgerFirst > 1 // the oldest ticks have left the history
+	hasNextTick := x.schedule.Next != 0
 	switch {
-	case x.of.Paused:
+	case x.schedule.Paused:
 		return findingOf(verdictPaused, 0, "%s", noteText("The schedule is paused", &x.notes.Pause))
-	case x.of.Next == 0 && !x.oldest.open:
+	case !hasNextTick && !x.oldest.open:
 		return findingOf(verdictFinished, 0, "The schedule has no more ticks")
-	case last.ID == 0 && x.of.LedgerFirst > 1: // the oldest ticks have left the history
+	case noRunEnded && historyTrimmed:
 		return findingOf(verdictUnknown, 0, "The history has no run that has ended")
-	case last.ID == 0 && x.oldest.open:
-		return findingOf(verdictNew, x.oldest.example(), "The first run has not ended yet")
-	case last.ID == 0:
+	case noRunEnded && x.oldest.open:
+		return findingOf(verdictNew, x.oldest.exampleTask(), "The first run has not ended yet")
+	case noRunEnded:
 		return findingOf(verdictNew, 0, "The schedule has not run yet")
 	case last.Superseded:
 		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy",
-			clock(last.Nominal))
+			timeText(last.Nominal))
 	case last.State == task.Cancelled:
 		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted",
-			clock(last.Nominal))
+			timeText(last.Nominal))
 	case last.State != task.Completed:
 		return findingOf(verdictUnknown, 0, "The outcome of the run of %s is no longer known",
-			clock(last.Nominal))
+			timeText(last.Nominal))
 	}
 
 	how := ""
@@ -550,5 +573,5 @@ func (x *scheduleExam) noProblem() *finding {
 		how = " on a retry"
 	}
 	return findingOf(verdictOK, 0, "The run of %s succeeded%s after %s",
-		clock(last.Nominal), how, spanText(last.duration(x.now)))
+		timeText(last.Nominal), how, durationText(last.duration(x.now)))
 }

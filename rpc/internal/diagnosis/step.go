@@ -22,13 +22,13 @@ import (
 //
 // A function that "continues an explanation" returns a clause that starts with a semicolon, or "".
 
-// suspended describes the journal entries that a suspended task waits for.
-func (e explainer) suspended(subject *task.Task) *pb.Reason {
+// explainSuspended describes the journal entries that a suspended task waits for.
+func (e explainer) explainSuspended(subject *task.Task) *pb.Reason {
 	const limit = 5
 	entries, total, first := e.View.Awaited(subject.ID, limit)
 	var texts []string
 	for i := range entries {
-		texts = append(texts, e.awaited(&entries[i]))
+		texts = append(texts, e.describeAwaited(&entries[i]))
 	}
 	if total > limit {
 		texts = append(texts, fmt.Sprintf("and %d more", total-limit))
@@ -67,7 +67,7 @@ func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*
 	}
 
 	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s",
-		failure.Step, times(int(failure.StepAttempt)), clock(failure.At))
+		failure.Step, timesText(int(failure.StepAttempt)), timeText(failure.At))
 	var lastError string
 	if failure.Message != "" {
 		lastError = "; the last error was: " + filter.ErrorSummary(failure.Message)
@@ -83,7 +83,7 @@ func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*
 		return append([]*pb.Reason{failing}, reasons...)
 	}
 
-	next := "its next attempt is at " + clock(subject.RunAt)
+	next := "its next attempt is at " + timeText(subject.RunAt)
 	if givesUpFirst(subject) {
 		next = "it " + givesUpInBackoff
 	}
@@ -95,47 +95,59 @@ func (e explainer) withFailingStep(subject *task.Task, reasons []*pb.Reason) []*
 	}}
 }
 
-// finalStepFailure continues the explanation of a dead letter with the last step that was retried
-// and then failed permanently.
+// describeFinalStepFailure continues the explanation of a dead letter with the last step that was
+// retried and then failed permanently.
 //
 // The journal entry of such a step does not say how many attempts it had. The task's errors do: the
 // last one is the task's own, and those directly before it are from step attempts that were
-// retried. The step's final attempt is not among them, so one is added to the count.
-func (e explainer) finalStepFailure(subject *task.Task) string {
-	for i := len(subject.Errors) - 2; i >= 0 && subject.Errors[i].Step != ""; i-- {
+// retried. The step's final attempt is not among them, so one is added to the count. For example, a
+// step that failed three times leaves these errors:
+//
+//	Errors[0]  Step "charge", StepAttempt 1
+//	Errors[1]  Step "charge", StepAttempt 2   the count is 2 + 1
+//	Errors[2]  the task's own error
+func (e explainer) describeFinalStepFailure(subject *task.Task) string {
+	beforeOwnError := len(subject.Errors) - 2
+	for i := beforeOwnError; i >= 0; i-- {
 		failure := &subject.Errors[i]
+		if failure.Step == "" {
+			break
+		}
+
 		entry, _ := e.View.NamedEntry(subject.ID, task.EntryStep, failure.Step)
 		if entry.State == task.EntryFailed && entry.Attempt == 0 {
-			return fmt.Sprintf("; step %q failed %s", failure.Step, times(int(failure.StepAttempt)+1))
+			attempts := int(failure.StepAttempt) + 1
+			return fmt.Sprintf("; step %q failed %s", failure.Step, timesText(attempts))
 		}
 	}
 	return ""
 }
 
-// awaited describes one entry that a task waits for.
-func (e explainer) awaited(entry *task.JournalEntry) string {
+// describeAwaited describes one entry that a task waits for.
+func (e explainer) describeAwaited(entry *task.JournalEntry) string {
 	switch {
 	case entry.Kind == task.EntryChild && entry.Deadline != 0:
 		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)",
-			entry.Name, entry.Child, clock(entry.Deadline))
+			entry.Name, entry.Child, timeText(entry.Deadline))
 	case entry.Kind == task.EntryChild:
 		return fmt.Sprintf("child %q (task %s, which is %s)",
 			entry.Name, entry.Child, e.View.LiveState(entry.Child))
 	case entry.Kind == task.EntrySleep:
-		return fmt.Sprintf("sleep %q to end at %s", entry.Name, clock(entry.Deadline))
+		return fmt.Sprintf("sleep %q to end at %s", entry.Name, timeText(entry.Deadline))
 	case entry.Mailbox != "" && entry.Deadline != 0:
-		return fmt.Sprintf("a message in mailbox %q until %s", entry.Mailbox, clock(entry.Deadline))
+		return fmt.Sprintf("a message in mailbox %q until %s",
+			entry.Mailbox, timeText(entry.Deadline))
 	case entry.Mailbox != "":
 		return fmt.Sprintf("a message in mailbox %q", entry.Mailbox)
 	case entry.Deadline != 0:
-		return fmt.Sprintf("signal %q until %s", entry.Name, clock(entry.Deadline))
+		return fmt.Sprintf("signal %q until %s", entry.Name, timeText(entry.Deadline))
 	}
 	return fmt.Sprintf("signal %q", entry.Name)
 }
 
-// standingFailures continues the explanation of a failed task with the failures that a retry would
-// replay instead of trying again. It then lists what an operator can do, safest first.
-func (e explainer) standingFailures(subject *task.Task) string {
+// describeStandingFailures continues the explanation of a failed task with the failures that a
+// retry would replay instead of trying again. It then lists what an operator can do, safest first.
+func (e explainer) describeStandingFailures(subject *task.Task) string {
 	const limit = 3
 	failures, total := e.View.StandingFailures(subject.ID, limit)
 	if total == 0 {
@@ -144,7 +156,7 @@ func (e explainer) standingFailures(subject *task.Task) string {
 
 	var text strings.Builder
 	for i := range failures {
-		text.WriteString("; " + standing(&failures[i]))
+		text.WriteString("; " + describeStanding(&failures[i]))
 	}
 	if total > limit {
 		fmt.Fprintf(&text, "; 'rowlock task steps %s' shows %s",
@@ -162,10 +174,10 @@ func (e explainer) standingFailures(subject *task.Task) string {
 		text.String(), subject.ID, flag, failures[0].Name)
 }
 
-// stepRepair continues the explanation of a dead letter that has a failed step which a retry would
-// run again, such as a step whose value could not be stored. It names the command with which an
-// operator can supply the step's result instead.
-func (e explainer) stepRepair(subject *task.Task) string {
+// suggestStepRepair continues the explanation of a dead letter that has a failed step which a retry
+// would run again, such as a step whose value could not be stored. It names the command with which
+// an operator can supply the step's result instead.
+func (e explainer) suggestStepRepair(subject *task.Task) string {
 	for _, entry := range e.View.RetryProspects(subject.ID, subject.FinishedAt) {
 		if entry.Reopened && entry.Run {
 			return fmt.Sprintf(
@@ -176,8 +188,8 @@ func (e explainer) stepRepair(subject *task.Task) string {
 	return ""
 }
 
-// childRepair continues the explanation of a dead letter with what a retry does about a child.
-func (e explainer) childRepair(subject *task.Task) (text string) {
+// suggestChildRepair continues the explanation of a dead letter with what a retry does about a child.
+func (e explainer) suggestChildRepair(subject *task.Task) (text string) {
 	for _, entry := range e.View.RetryProspects(subject.ID, subject.FinishedAt) {
 		switch {
 		case entry.Kind != task.EntryChild:
@@ -203,15 +215,18 @@ func (e explainer) retryWarnings(subject *task.Task) (reasons []*pb.Reason) {
 	failedPermanently := dead && subject.Reason == task.ReasonFailed
 	if failedPermanently && len(e.View.RetryProspects(subject.ID, subject.FinishedAt)) == 0 {
 		failures, _ := e.View.StandingFailures(subject.ID, 1 /* limit */)
-		if len(failures) > 0 && failures[0].Next.Kind != task.NoEntry {
-			text := fmt.Sprintf("is likely to fail again after a plain retry, which does not repeat %q",
+		handlerContinued := len(failures) > 0 && failures[0].Next.Kind != task.NoEntry
+		if handlerContinued {
+			text := fmt.Sprintf(
+				"is likely to fail again after a plain retry, which does not repeat %q",
 				failures[0].Name)
 			reasons = append(reasons, &pb.Reason{Code: "failure_stands", Message: text})
 		}
 	}
 
 	// The other warning is for a task whose unique key has passed to another live task.
-	if subject.UniqueKey == "" || (!dead && subject.Reason != task.ReasonWaitingForSignal) {
+	deadOrAwaitingSignal := dead || subject.Reason == task.ReasonWaitingForSignal
+	if subject.UniqueKey == "" || !deadOrAwaitingSignal {
 		return reasons
 	}
 	holder := e.View.KeyHolder(cmp.Or(subject.OriginQueue, subject.Queue), subject.UniqueKey)
@@ -233,9 +248,9 @@ func (e explainer) retryWarnings(subject *task.Task) (reasons []*pb.Reason) {
 	return append(reasons, &pb.Reason{Code: "unique_key_lost", Message: text})
 }
 
-// interruption continues the explanation of a cancelled task with the entries at which its handler
-// received the cancellation.
-func interruption(subject *task.Task) string {
+// describeInterruption continues the explanation of a cancelled task with the entries at which its
+// handler received the cancellation.
+func describeInterruption(subject *task.Task) string {
 	entries := subject.Interrupted()
 	if len(entries) == 0 {
 		return ""
@@ -250,8 +265,8 @@ func interruption(subject *task.Task) string {
 	return text
 }
 
-// standing says why a retry replays a failure.
-func standing(failure *task.StandingFailure) string {
+// describeStanding says why a retry replays a failure.
+func describeStanding(failure *task.StandingFailure) string {
 	what := fmt.Sprintf("the failure of %q", failure.Name)
 	if failure.State == task.EntryTimedOut {
 		what = fmt.Sprintf("the timeout of %q", failure.Name)
@@ -282,7 +297,7 @@ func stepNotes(subject *task.Task) (reasons []*pb.Reason) {
 			text = "is being cancelled, and its handler has not finished compensating"
 		}
 		if cancellation.At != 0 && subject.State != task.DeadLetter {
-			text += "; it is cancelled at " + clock(cancellation.At) + " at the latest"
+			text += "; it is cancelled at " + timeText(cancellation.At) + " at the latest"
 		}
 		reasons = append(reasons, &pb.Reason{
 			Code:    "cancelling",

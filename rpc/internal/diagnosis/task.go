@@ -46,15 +46,20 @@ type explainer struct {
 	// view and its machine, in every type that embeds an explainer. That triples the compile time.
 	View *raftfsm.View
 
-	keeper *session.Keeper         // knows the workers' heartbeats and pauses, but only on the leader
-	reads  func(queue string) bool // whether reasons may quote the errors of a queue's tasks
+	// keeper knows the workers' heartbeats and pauses, but only on the leader.
+	keeper *session.Keeper
+	// mayQuoteErrors reports whether reasons may quote the errors of a queue's tasks.
+	mayQuoteErrors func(queue string) bool
 }
 
 // Task returns at least one reason why a task is not running, most important first.
 func Task(
-	view *raftfsm.View, keeper *session.Keeper, subject *task.Task, reads func(queue string) bool,
+	view *raftfsm.View,
+	keeper *session.Keeper,
+	subject *task.Task,
+	mayQuoteErrors func(queue string) bool,
 ) []*pb.Reason {
-	e := explainer{View: view, keeper: keeper, reads: reads}
+	e := explainer{View: view, keeper: keeper, mayQuoteErrors: mayQuoteErrors}
 	return append(e.explain(subject), e.queuedReceives(subject)...)
 }
 
@@ -65,7 +70,7 @@ func (e explainer) explain(subject *task.Task) []*pb.Reason {
 	reasons = e.withBreaker(subject, reasons)
 	reasons = slices.Concat(
 		reasons,
-		lostLeases(subject),
+		lostLeaseReasons(subject),
 		stepNotes(subject),
 		e.retryWarnings(subject),
 		comingGiveUp(subject),
@@ -77,7 +82,7 @@ func (e explainer) explain(subject *task.Task) []*pb.Reason {
 		return reasons
 	}
 
-	text := "is waiting because the cluster has been suspended since " + clock(suspension.Since)
+	text := "is waiting because the cluster has been suspended since " + timeText(suspension.Since)
 	if suspension.Why != "" {
 		text += " (" + suspension.Why + ")"
 	}
@@ -85,24 +90,25 @@ func (e explainer) explain(subject *task.Task) []*pb.Reason {
 
 	// No task is leased while the cluster is suspended, so the workers may be idle, and the reason
 	// that they are at capacity may be false.
-	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool { return r.GetCode() == workersBusy })
+	isBusy := func(reason *pb.Reason) bool { return reason.GetCode() == workersBusy }
+	reasons = slices.DeleteFunc(reasons, isBusy)
 	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text}}, reasons...)
 }
 
 // explainState returns at least one reason why a task is in its current state.
 func (e explainer) explainState(subject *task.Task) []*pb.Reason {
 	if subject.Reason.Suspended() {
-		return []*pb.Reason{e.suspended(subject)}
+		return []*pb.Reason{e.explainSuspended(subject)}
 	}
 
 	switch subject.State {
 	case task.Scheduled:
 		delay := explainScheduled(subject)
 		if subject.Failures > 0 {
-			delay.Message += e.standingFailures(subject)
+			delay.Message += e.describeStandingFailures(subject)
 		}
 
-		if paused := e.pausedWorkers(subject); paused != nil {
+		if paused := e.pausedWorkersReason(subject); paused != nil {
 			return append([]*pb.Reason{delay, paused}, e.holdReasons(subject)...)
 		}
 		return append([]*pb.Reason{delay}, e.holdReasons(subject)...)
@@ -113,25 +119,25 @@ func (e explainer) explainState(subject *task.Task) []*pb.Reason {
 				failure.ID, failure.WaitingForQueue)
 			return []*pb.Reason{{Code: "blocked", Message: text}}
 		}
-		blocked := &pb.Reason{Code: "blocked", Message: e.parents(subject)}
+		blocked := &pb.Reason{Code: "blocked", Message: e.describeParents(subject)}
 		return append([]*pb.Reason{blocked}, e.holdReasons(subject)...)
 	case task.Running:
-		return []*pb.Reason{e.running(subject)}
+		return []*pb.Reason{e.explainRunning(subject)}
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(subject)}
 	case task.DeadLetter:
 		text := e.explainDead(subject)
-		text += e.stepRepair(subject)
-		text += e.childRepair(subject)
-		text += e.standingFailures(subject)
+		text += e.suggestStepRepair(subject)
+		text += e.suggestChildRepair(subject)
+		text += e.describeStandingFailures(subject)
 		return []*pb.Reason{{Code: "dead_letter", Message: text}}
 	default:
-		return e.pending(subject)
+		return e.explainPending(subject)
 	}
 }
 
-// lostLeases reports the leases of an unfinished task that ended without an outcome.
-func lostLeases(subject *task.Task) []*pb.Reason {
+// lostLeaseReasons reports the leases of an unfinished task that ended without an outcome.
+func lostLeaseReasons(subject *task.Task) []*pb.Reason {
 	if subject.LostLeases == 0 || subject.State.Finished() || subject.State == task.DeadLetter {
 		return nil
 	}
@@ -144,12 +150,12 @@ func lostLeases(subject *task.Task) []*pb.Reason {
 // explainScheduled describes the delay or the backoff of a scheduled task.
 func explainScheduled(subject *task.Task) *pb.Reason {
 	reason := &pb.Reason{Code: "delayed", Until: message.Timestamp(subject.RunAt)}
-	reason.Message = "is delayed until " + clock(subject.RunAt)
+	reason.Message = "is delayed until " + timeText(subject.RunAt)
 
 	if subject.Failures > 0 {
 		reason.Code = "retry_backoff"
 		reason.Message = fmt.Sprintf("failed %s of at most %d and %s",
-			times(int(subject.Failures)), subject.MaxAttempts, nextRetry(subject))
+			timesText(int(subject.Failures)), subject.MaxAttempts, describeNextRetry(subject))
 		if n := len(subject.Errors); n > 0 {
 			summary := filter.ErrorSummary(subject.Errors[n-1].Message)
 			reason.Message += fmt.Sprintf("; the last error was: %s", summary)
@@ -163,23 +169,23 @@ func explainScheduled(subject *task.Task) *pb.Reason {
 	return reason
 }
 
-// nextRetry says what follows a task's backoff.
-func nextRetry(subject *task.Task) string {
+// describeNextRetry says what follows a task's backoff.
+func describeNextRetry(subject *task.Task) string {
 	const byTick = "; with the default retry policy, its schedule's next tick can retry it and add an attempt"
 	switch {
 	case givesUpFirst(subject) && subject.Schedule != "":
-		return givesUpInBackoff + " at " + clock(subject.RunAt) + byTick
+		return givesUpInBackoff + " at " + timeText(subject.RunAt) + byTick
 	case givesUpFirst(subject):
-		return givesUpInBackoff + " at " + clock(subject.RunAt)
+		return givesUpInBackoff + " at " + timeText(subject.RunAt)
 	case subject.Schedule != "":
-		return "will be retried at " + clock(subject.RunAt) + " at the latest" + byTick
+		return "will be retried at " + timeText(subject.RunAt) + " at the latest" + byTick
 	default:
-		return "will be retried at " + clock(subject.RunAt)
+		return "will be retried at " + timeText(subject.RunAt)
 	}
 }
 
-// parents describes the tasks that a blocked task waits for, and their states.
-func (e explainer) parents(subject *task.Task) string {
+// describeParents describes the tasks that a blocked task waits for, and their states.
+func (e explainer) describeParents(subject *task.Task) string {
 	const limit = 5
 	if len(subject.DependsOn) == 0 {
 		return "is waiting for other tasks"
@@ -187,7 +193,7 @@ func (e explainer) parents(subject *task.Task) string {
 
 	var texts []string
 	for _, id := range subject.DependsOn[:min(len(subject.DependsOn), limit)] {
-		texts = append(texts, e.parent(subject, id))
+		texts = append(texts, e.describeParent(subject, id))
 	}
 	if n := len(subject.DependsOn) - limit; n > 0 {
 		texts = append(texts, fmt.Sprintf("and for %s more", CountOf(n, "task")))
@@ -195,8 +201,8 @@ func (e explainer) parents(subject *task.Task) string {
 	return "is waiting for " + strings.Join(texts, ", ")
 }
 
-// parent describes one of the tasks that a blocked task waits for.
-func (e explainer) parent(subject *task.Task, id task.ID) string {
+// describeParent describes one of the tasks that a blocked task waits for.
+func (e explainer) describeParent(subject *task.Task, id task.ID) string {
 	ends := map[task.EdgeWhen]string{
 		task.OnSuccess: "complete",
 		task.OnFailure: "fail",
@@ -220,19 +226,19 @@ func (e explainer) parent(subject *task.Task, id task.ID) string {
 	return fmt.Sprintf("task %s to %s (it is %s)", name, ends[when], state)
 }
 
-// running describes the current attempt of a running task.
-func (e explainer) running(subject *task.Task) *pb.Reason {
+// explainRunning describes the current attempt of a running task.
+func (e explainer) explainRunning(subject *task.Task) *pb.Reason {
 	reason := &pb.Reason{Code: "running", Until: message.Timestamp(subject.Deadline)}
 	reason.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
-		subject.Worker, clock(subject.StartedAt), subject.Attempt, subject.LastAttempt())
+		subject.Worker, timeText(subject.StartedAt), subject.Attempt, subject.LastAttempt())
 
 	if beat := e.keeper.LastBeat(subject.Session); !beat.IsZero() {
 		reason.Message += fmt.Sprintf("; the worker's last heartbeat was at %s",
-			clock(beat.UnixMicro()))
+			timeText(beat.UnixMicro()))
 	}
 	if subject.Progress.At != 0 {
 		reason.Message += fmt.Sprintf("; it was at %d%% at %s",
-			subject.Progress.Percent, clock(subject.Progress.At))
+			subject.Progress.Percent, timeText(subject.Progress.At))
 	}
 	if e.View.IsStopping(subject.ID) {
 		reason.Message += fmt.Sprintf(
@@ -265,13 +271,13 @@ func explainFinished(subject *task.Task) *pb.Reason {
 		text = "depends on a task that can no longer complete, and " + text
 	}
 
-	text += " at " + clock(subject.FinishedAt) + interruption(subject)
+	text += " at " + timeText(subject.FinishedAt) + describeInterruption(subject)
 	return &pb.Reason{Code: "finished", Message: text}
 }
 
-// failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that
-// is unknown.
-func (e explainer) failedParent(subject *task.Task) string {
+// describeFailedParent describes the parent that caused a task to be dead-lettered. It returns ""
+// if that is unknown.
+func (e explainer) describeFailedParent(subject *task.Task) string {
 	if subject.Reason != task.ReasonDependency {
 		return ""
 	}
@@ -306,23 +312,24 @@ func (e explainer) explainDead(subject *task.Task) string {
 	case task.ReasonFailed:
 		why = "failed permanently, as reported by its worker,"
 	case task.ReasonExhausted:
-		why = fmt.Sprintf("failed %s, which is its maximum,", times(int(subject.Failures)))
+		why = fmt.Sprintf("failed %s, which is its maximum,", timesText(int(subject.Failures)))
 	case task.ReasonExpired:
 		why = expiryCause(subject)
 	case task.ReasonPoison:
-		why = fmt.Sprintf("was running when %s died", CountOf(uint32(subject.WorkerDeaths), "worker"))
+		why = fmt.Sprintf("was running when %s died",
+			CountOf(uint32(subject.WorkerDeaths), "worker"))
 		if subject.LostLeases >= task.MaxLostLeases(subject.MaxWorkerDeaths) {
 			why = fmt.Sprintf("was leased %s without an outcome, which is its maximum,",
-				times(int(subject.LostLeases)))
+				timesText(int(subject.LostLeases)))
 		}
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
-		if parent := e.failedParent(subject); parent != "" {
+		if parent := e.describeFailedParent(subject); parent != "" {
 			why = parent
 		}
 	}
 
-	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(subject.FinishedAt))
+	text := fmt.Sprintf("%s and has been a dead letter since %s", why, timeText(subject.FinishedAt))
 	if subject.LostLeases >= task.MaxLostLeases(subject.MaxWorkerDeaths) {
 		text += "; its workers crashed or dropped it, or it takes longer than their sessions last"
 	}
@@ -330,7 +337,7 @@ func (e explainer) explainDead(subject *task.Task) string {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there",
 			subject.OriginQueue)
 	}
-	text += e.finalStepFailure(subject)
+	text += e.describeFinalStepFailure(subject)
 	if n := len(subject.Errors); n > 0 {
 		summary := filter.ErrorSummary(subject.Errors[n-1].Message)
 		text += fmt.Sprintf("; the last error was: %s", summary)
@@ -338,36 +345,38 @@ func (e explainer) explainDead(subject *task.Task) string {
 	return text
 }
 
-// clock formats a time for a reason.
-func clock(at task.Time) string { return time.UnixMicro(at).UTC().Format("2006-01-02 15:04:05 UTC") }
+// timeText formats a time for a reason.
+func timeText(at task.Time) string {
+	return time.UnixMicro(at).UTC().Format("2006-01-02 15:04:05 UTC")
+}
 
-// times formats a number of occurrences, such as "once" or "2 times".
-func times(n int) string {
+// timesText formats a number of occurrences, such as "once" or "2 times".
+func timesText(n int) string {
 	if n == 1 {
 		return "once"
 	}
 	return fmt.Sprintf("%d times", n)
 }
 
-// pending explains why a pending task has not been leased: its queue's state or limits, its
+// explainPending explains why a pending task has not been leased: its queue's state or limits, its
 // workers, or the tasks ahead of it.
-func (e explainer) pending(subject *task.Task) []*pb.Reason {
+func (e explainer) explainPending(subject *task.Task) []*pb.Reason {
 	reasons := e.limitReasons(subject)
-	fitting, none := fittingWorkers(e.View.Sessions(), subject)
-	if none != nil {
-		return append(reasons, none)
+	fitting, noWorker := fittingWorkers(e.View.Sessions(), subject)
+	if noWorker != nil {
+		return append(reasons, noWorker)
 	}
-	if paused := e.pausedWorkers(subject); paused != nil {
+	if paused := e.pausedWorkersReason(subject); paused != nil {
 		return append(reasons, paused)
 	}
 
 	// Some workers may be unavailable to this task, because they hold a task that it must be kept
 	// apart from (isolation.go). others counts the remaining workers that could run it.
-	apart, others := e.isolation(subject)
-	if apart != nil {
-		reasons = append(reasons, apart)
+	isolation, others := e.isolation(subject)
+	if isolation != nil {
+		reasons = append(reasons, isolation)
 	}
-	onlyIsolated := apart != nil && len(reasons) == 1
+	onlyIsolated := isolation != nil && len(reasons) == 1
 	if onlyIsolated && others > 0 {
 		busy := fmt.Sprintf("is waiting because the other workers of queue %s (%d) are at capacity",
 			subject.Queue, others)
@@ -382,15 +391,17 @@ func (e explainer) pending(subject *task.Task) []*pb.Reason {
 	}
 
 	place, ok := e.View.Position(subject.ID, maxPosition)
-	awaitsTurn := ok && (place.Ahead > 0 || (place.Keys > 1 && !limited))
+	keysTakeTurns := place.Keys > 1 && !limited
+	awaitsTurn := ok && (place.Ahead > 0 || keysTakeTurns)
 	if awaitsTurn {
-		reasons = append(reasons, e.turn(subject, place, reasons))
+		reasons = append(reasons, e.explainTurn(subject, place, reasons))
 	}
 	if limited {
 		return reasons
 	}
 
-	busy := fmt.Sprintf("is next in queue %s and is waiting because its workers (%d) are at capacity",
+	busy := fmt.Sprintf(
+		"is next in queue %s and is waiting because its workers (%d) are at capacity",
 		subject.Queue, fitting)
 	if awaitsTurn {
 		busy = fmt.Sprintf("is waiting because the workers of queue %s (%d) are at capacity",
@@ -425,7 +436,7 @@ func (e explainer) limitReasons(subject *task.Task) (reasons []*pb.Reason) {
 		add("queue_rate", limits.RateUntil,
 			"is waiting because queue %s starts no more than %s (rate); %s",
 			subject.Queue, rateText(queue.Settings.Rate),
-			e.nextStart(queue.Settings.Rate, limits.RateUntil))
+			e.describeNextStart(queue.Settings.Rate, limits.RateUntil))
 	}
 
 	if limits.KeyRunning > 0 {
@@ -437,11 +448,11 @@ func (e explainer) limitReasons(subject *task.Task) (reasons []*pb.Reason) {
 		add("key_rate", limits.KeyRateUntil,
 			"is waiting because no more than %s with the fair key %q may start (key_rate); %s",
 			rateText(limits.KeyLimits.Rate), subject.FairKey,
-			e.nextStart(limits.KeyLimits.Rate, limits.KeyRateUntil))
+			e.describeNextStart(limits.KeyLimits.Rate, limits.KeyRateUntil))
 	}
 
 	if limits.Singleton != 0 {
-		e.singleton(subject, limits.Singleton, add)
+		e.addSingletonReason(subject, limits.Singleton, add)
 	}
 	if limits.Earlier != 0 {
 		add("singleton", 0,
@@ -451,13 +462,13 @@ func (e explainer) limitReasons(subject *task.Task) (reasons []*pb.Reason) {
 	if limits.ReservedUntil != 0 {
 		add("reserved", limits.ReservedUntil,
 			"is waiting for worker %s, which ran the last task with its sticky key, until %s",
-			limits.ReservedFor, clock(limits.ReservedUntil))
+			limits.ReservedFor, timeText(limits.ReservedUntil))
 	}
 	return reasons
 }
 
-// singleton adds a reason that describes the task that holds the subject's singleton key.
-func (e explainer) singleton(
+// addSingletonReason adds a reason that describes the task that holds the subject's singleton key.
+func (e explainer) addSingletonReason(
 	subject *task.Task,
 	holder task.ID,
 	add func(code string, until task.Time, format string, args ...any),
@@ -467,23 +478,25 @@ func (e explainer) singleton(
 	case err == nil && other.State == task.Scheduled:
 		add("singleton", other.RunAt,
 			"is waiting because task %s has the same ordered singleton key %q and has not finished: its next attempt is at %s",
-			holder, subject.SingletonKey, clock(other.RunAt))
+			holder, subject.SingletonKey, timeText(other.RunAt))
 	case err == nil && other.State == task.Pending:
 		add("singleton", 0,
 			"is waiting because task %s has the same ordered singleton key %q and has not finished: it is pending again",
 			holder, subject.SingletonKey)
 	default:
-		add("singleton", 0, "is waiting because task %s has the same singleton key %q and is running",
+		add("singleton", 0,
+			"is waiting because task %s has the same singleton key %q and is running",
 			holder, subject.SingletonKey)
 	}
 }
 
-// nextStart says when a rate limit allows the next start. The wait is normally at most the rate's
-// interval for one task. If it is longer, an earlier task must have had a cost, which made it count
-// as several starts, and the text says so.
-func (e explainer) nextStart(rate task.Rate, at task.Time) string {
-	text := "the next may start at " + clock(at)
-	if at-e.View.Now() > rate.Per/task.Duration(max(rate.Tasks, 1)) {
+// describeNextStart says when a rate limit allows the next start. The wait is normally at most the
+// rate's interval for one task. If it is longer, an earlier task must have had a cost, which made
+// it count as several starts, and the text says so.
+func (e explainer) describeNextStart(rate task.Rate, at task.Time) string {
+	text := "the next may start at " + timeText(at)
+	intervalPerTask := rate.Per / task.Duration(max(rate.Tasks, 1))
+	if at-e.View.Now() > intervalPerTask {
 		text += ", since an earlier task counted as several (cost)"
 	}
 	return text
@@ -552,7 +565,8 @@ func fittingWorkers(sessions []task.Session, subject *task.Task) (fitting int, n
 		}
 		slices.Sort(labels)
 
-		noneHas := noneOf(takingKind, "of queue "+subject.Queue+" for its kind", "has", "doesn't have")
+		workers := "of queue " + subject.Queue + " for its kind"
+		noneHas := noneOf(takingKind, workers, "has", "doesn't have")
 		text := fmt.Sprintf(
 			"is waiting because %s the labels that it requires (%s); it is kept until one does",
 			noneHas, strings.Join(labels, ", "))
@@ -574,8 +588,8 @@ func canLease(s *task.Session, subject *task.Task) bool {
 		takesKind(s, subject) && s.Satisfies(subject.Require)
 }
 
-// pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.
-func (e explainer) pausedWorkers(subject *task.Task) *pb.Reason {
+// pausedWorkersReason returns a reason if a task has workers, and all of them have paused leasing.
+func (e explainer) pausedWorkersReason(subject *task.Task) *pb.Reason {
 	if !e.keeper.AnyPaused() {
 		return nil
 	}
@@ -599,7 +613,7 @@ func (e explainer) pausedWorkers(subject *task.Task) *pb.Reason {
 			continue
 		}
 		example = fmt.Sprintf("worker %s since %s, because %s",
-			session.Worker, clock(pause.Since.UnixMicro()), pause.Reason)
+			session.Worker, timeText(pause.Since.UnixMicro()), pause.Reason)
 	}
 
 	if count == 0 {
@@ -609,10 +623,14 @@ func (e explainer) pausedWorkers(subject *task.Task) *pb.Reason {
 	return &pb.Reason{Code: code, Message: text}
 }
 
-// turn describes the tasks that are ahead of the subject in its queue. It also estimates when the
-// subject will start. limits are the other reasons why the subject waits; if one of them lasts
-// beyond the estimate, the estimate is left out.
-func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reason) *pb.Reason {
+// explainTurn describes the tasks that are ahead of the subject in its queue. It also estimates
+// when the subject will start. limits are the other reasons why the subject waits; if one of them
+// lasts beyond the estimate, the estimate is left out.
+func (e explainer) explainTurn(
+	subject *task.Task,
+	place task.Place,
+	limits []*pb.Reason,
+) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s",
 		CountOf(ahead, "task"), subject.Queue)
@@ -627,8 +645,9 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 		running := e.View.FairKey(subject.Queue, subject.FairKey).Running
 		text += fmt.Sprintf("; its key has %d running", running)
 
-	// place.Ahead counts only the tasks with the subject's fair key. If each key starts one task
-	// per round, the subject starts within ahead+1 rounds.
+	// place.Ahead counts only the tasks with the subject's fair key. If each key starts one task per
+	// round, the subject starts within ahead+1 rounds. For example, with 2 tasks ahead and 4 keys, it
+	// is among the next 12 starts, so at most 11 tasks precede it.
 	case place.Keys > 1:
 		ahead = min((ahead+1)*uint64(place.Keys)-1, queue.Live[task.Pending]-1)
 		text = fmt.Sprintf(
@@ -647,13 +666,14 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 	wait := e.View.Pace(subject.Queue).For(ahead)
 	start := e.View.Now() + wait
 	outlasts := func(limit *pb.Reason) bool { return limit.GetUntil().AsTime().UnixMicro() > start }
-	if predictable && wait > 0 && ahead > 0 && !slices.ContainsFunc(limits, outlasts) {
+	canEstimate := predictable && wait > 0 && ahead > 0
+	if canEstimate && !slices.ContainsFunc(limits, outlasts) {
 		reason.Until = message.Timestamp(start)
-		text += fmt.Sprintf("; at the recent rate it would start at about %s", clock(start))
+		text += fmt.Sprintf("; at the recent rate it would start at about %s", timeText(start))
 	}
 
 	if subject.ExpiresAt != 0 {
-		text += fmt.Sprintf("; it expires unless it starts by %s", clock(subject.ExpiresAt))
+		text += fmt.Sprintf("; it expires unless it starts by %s", timeText(subject.ExpiresAt))
 	}
 	reason.Message = text
 	return reason
@@ -663,9 +683,10 @@ func (e explainer) turn(subject *task.Task, place task.Place, limits []*pb.Reaso
 // evaluate their filters.
 func OperationsAhead(view *raftfsm.View, subject *task.Task) []task.Operation {
 	return slices.DeleteFunc(view.UnfinishedOperations(), func(op task.Operation) bool {
-		unvisited := uint64(subject.ID) > op.Cursor.A
+		cursorID := op.Cursor.A
+		unvisited := uint64(subject.ID) > cursorID
 		if op.Cursor.Backwards() {
-			unvisited = uint64(subject.ID) < op.Cursor.A
+			unvisited = uint64(subject.ID) < cursorID
 		}
 
 		// An operation applies only to the tasks that were created before it.

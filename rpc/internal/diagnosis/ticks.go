@@ -18,18 +18,18 @@ func isLoss(e *task.LedgerEntry) bool {
 
 // judgeUnfired judges a tick that is due and has not fired. A new leader has a minute to fire the ticks of an outage.
 func (x *scheduleExam) judgeUnfired() *finding {
-	due := min(x.of.Due, x.of.Next+x.of.Spec.Jitter)
-	if x.of.Next == 0 || x.now-due <= max(x.of.Policy.Grace, usualWait) || x.now-x.waits.ledSince() < usualWait {
+	due := min(x.schedule.Due, x.schedule.Next+x.schedule.Spec.Jitter)
+	if x.schedule.Next == 0 || x.now-due <= max(x.schedule.Policy.Grace, usualWait) || x.now-x.waits.leaderKnownSince() < usualWait {
 		return nil
 	}
 	cause := "The leader is behind"
 	if _, suspended := x.View.Suspended(); suspended {
 		cause = "The cluster is suspended"
-	} else if due < x.of.Due {
+	} else if due < x.schedule.Due {
 		cause = "A quota has delayed the ticks"
 	}
-	f := problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired")
-	f.began = due + max(x.of.Policy.Grace, usualWait)
+	f := problemOf(verdictOverdue, x.schedule.Next, 0, cause, "a tick has not fired")
+	f.worsenedAt = due + max(x.schedule.Policy.Grace, usualWait)
 	return f
 }
 
@@ -61,14 +61,14 @@ func (x *scheduleExam) judgeLost(i int) *finding {
 	if tick < uncovered || next-tick < usualWait {
 		return nil
 	}
-	f := problemOf(verdictOverdue, p.firstLoss, 0, capitalized(message.ViewTick(x.of.Name, e).GetMessage()), "a tick was refused")
+	f := problemOf(verdictOverdue, p.firstLoss, 0, capitalized(message.ViewTick(x.schedule.Name, e).GetMessage()), "a tick was refused")
 	if e.Outcome == task.TickMissed {
 		f = problemOf(verdictOverdue, p.firstLoss, 0, "The cluster missed "+CountOf(p.lost, "tick")+", which the misfire policy does not fire late")
 	}
-	f.began = max(tick+usualWait, last, e.Nominal+e.Late)
-	f.until = x.nextSuccess(0, e.Nominal+e.Late)
-	if f.until == 0 && after.ID != 0 { // a rewind corrects the times of runs, but not those in the ledger
-		f.until = x.nextSuccess(after.ID, 0)
+	f.worsenedAt = max(tick+usualWait, last, e.Nominal+e.Late)
+	f.endedAt = x.nextSuccess(0, e.Nominal+e.Late)
+	if f.endedAt == 0 && after.ID != 0 { // a rewind corrects the times of runs, but not those in the ledger
+		f.endedAt = x.nextSuccess(after.ID, 0)
 	}
 	return f
 }

@@ -13,8 +13,8 @@ func TestRepairedRunIsNotReportedAgain(t *testing.T) {
 	t.Parallel()
 	for _, retried := range []bool{false, true} {
 		run := task.Run{ID: 1, Nominal: 1, Created: 1, Ended: 5 * usualWait, State: task.Completed, Retried: retried}
-		x := scheduleExam{Examiner: &Examiner{}, pastRuns: &pastRuns{ended: []task.Run{run}}, of: &task.Schedule{}}
-		x.of.Policy.Deadline = usualWait
+		x := scheduleExam{Examiner: &Examiner{}, pastRuns: &pastRuns{ended: []task.Run{run}}, schedule: &task.Schedule{}}
+		x.schedule.Policy.Deadline = usualWait
 		if f := x.judgeEnded(&run); (f == nil) != retried {
 			t.Errorf("a late success with retried=%t has the finding %+v", retried, f)
 		}

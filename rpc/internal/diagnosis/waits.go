@@ -24,21 +24,21 @@ type obstacle struct {
 	cause   string
 }
 
-// obstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn, behind
+// findObstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn, behind
 // busy workers or a limit, is no obstacle.
-func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
+func (e *Examiner) findObstacle(run *task.RunTasks) *obstacle {
 	for _, id := range run.Pending {
-		if why := e.noWorker(e.liveTask(id)); why != nil {
-			return &obstacle{verdictNoWorker, id, causeOf(why)}
+		if reason := e.noWorkerReason(e.liveTask(id)); reason != nil {
+			return &obstacle{verdictNoWorker, id, causeSentence(reason)}
 		}
 	}
 
 	_, suspended := e.View.Suspended()
 	for _, id := range run.Pending {
 		blocked := suspended || e.View.Hold(id).Paused ||
-			e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused
+			e.pausedWorkersReason(e.liveTask(id)).GetCode() == workersPaused
 		if blocked {
-			return &obstacle{verdictOverdue, id, e.cause(id)}
+			return &obstacle{verdictOverdue, id, e.whyUnfinished(id)}
 		}
 	}
 
@@ -52,9 +52,11 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	// only evidence is then that the task was leased, is scheduled again, and has only paused
 	// workers.
 	waiting := e.liveTask(run.Waiting)
-	if waiting.State == task.Scheduled && !waiting.Reason.Suspended() && waiting.StartedAt != 0 {
-		if why := e.pausedWorkers(waiting); why.GetCode() == workersPaused {
-			return &obstacle{verdictOverdue, waiting.ID, causeOf(why)}
+	wasLeased := waiting.StartedAt != 0
+	scheduledAgain := waiting.State == task.Scheduled && !waiting.Reason.Suspended()
+	if wasLeased && scheduledAgain {
+		if reason := e.pausedWorkersReason(waiting); reason.GetCode() == workersPaused {
+			return &obstacle{verdictOverdue, waiting.ID, causeSentence(reason)}
 		}
 	}
 
@@ -65,6 +67,12 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 // run has one at the moment, and the run's age is no substitute: a run that has worked for an hour
 // briefly has no worker when its worker restarts. Waits therefore samples the open runs
 // periodically. Every member does so, so that a new leader need not start measuring again.
+//
+// An obstacle dates from the last sample without one. For example:
+//
+//	sample at     t0   t1    t2    t3   t4
+//	obstacle      no   yes   yes   no   yes
+//	dates from    -    t0    t0    -    t3
 type Waits struct {
 	node node.Lessor
 	now  func() time.Time
@@ -73,11 +81,12 @@ type Waits struct {
 
 // waitSample is what a member saw of the open runs at one time. It is immutable.
 type waitSample struct {
-	at  task.Time // when the sample was taken
-	led task.Time // since when the member has known a leader without interruption
+	at               task.Time // when the sample was taken
+	leaderKnownSince task.Time // since when the member has known a leader without interruption
 
-	// held maps each run with an obstacle to the time of the last sample in which the run had none.
-	held map[task.ID]task.Time
+	// obstacleSince maps each run with an obstacle to the time of the last sample in which the run
+	// had none.
+	obstacleSince map[task.ID]task.Time
 	// postponed maps each task whose retry was postponed to the time of its last failure. A retry
 	// is postponed if a worker leases the task and returns it without using an attempt.
 	postponed map[task.ID]task.Time
@@ -87,7 +96,7 @@ type waitSample struct {
 func NewWaits(member node.Lessor, now func() time.Time) *Waits {
 	start := now().UnixMicro()
 	waits := &Waits{node: member, now: now}
-	waits.last.Store(&waitSample{at: start, led: start})
+	waits.last.Store(&waitSample{at: start, leaderKnownSince: start})
 	return waits
 }
 
@@ -99,32 +108,32 @@ func (w *Waits) Run(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			w.sample(ctx)
+			w.takeSample(ctx)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// sample notes which open runs have an obstacle, and which retries have been postponed.
-func (w *Waits) sample(ctx context.Context) {
+// takeSample notes which open runs have an obstacle, and which retries have been postponed.
+func (w *Waits) takeSample(ctx context.Context) {
 	last := w.last.Load()
 	now := w.now()
 	next := &waitSample{
-		at:        now.UnixMicro(),
-		led:       min(last.led, now.UnixMicro()),
-		held:      map[task.ID]task.Time{},
-		postponed: map[task.ID]task.Time{},
+		at:               now.UnixMicro(),
+		leaderKnownSince: min(last.leaderKnownSince, now.UnixMicro()),
+		obstacleSince:    map[task.ID]task.Time{},
+		postponed:        map[task.ID]task.Time{},
 	}
 	if w.node.Status().LeaderID == "" {
-		next.led = next.at
+		next.leaderKnownSince = next.at
 	}
 
 	var runs []task.Run
 	w.node.Machine(func(m *task.Machine) { runs = m.OpenRuns() })
 	for page := range slices.Chunk(runs, ExaminedAtOnce) {
 		err := w.node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
-			exam := NewExaminer(view, w.node.Sessions(), now, func(string) bool { return false })
+			exam := NewExaminer(view, w.node.Sessions(), now, quoteNoErrors)
 			for _, run := range page {
 				tasks := view.RunTasks(run.ID, run.Group)
 				for i := range tasks.Retries {
@@ -133,11 +142,12 @@ func (w *Waits) sample(ctx context.Context) {
 						next.postponed[retry.ID] = retry.FailedAt
 					}
 				}
-				if exam.obstacle(&tasks) != nil {
+				if exam.findObstacle(&tasks) != nil {
 					// An obstacle keeps its start time, and a new one dates from the previous
 					// sample. The clock may have been set back since, so the start is limited to
 					// the present.
-					next.held[run.ID] = min(cmp.Or(last.held[run.ID], last.at), next.at)
+					since := cmp.Or(last.obstacleSince[run.ID], last.at)
+					next.obstacleSince[run.ID] = min(since, next.at)
 				}
 			}
 			return ctx.Err()
@@ -147,7 +157,7 @@ func (w *Waits) sample(ctx context.Context) {
 		// previous results instead.
 		if err != nil {
 			next.at = last.at
-			next.held = last.held
+			next.obstacleSince = last.obstacleSince
 			next.postponed = last.postponed
 			break
 		}
@@ -156,10 +166,13 @@ func (w *Waits) sample(ctx context.Context) {
 	w.last.Store(next)
 }
 
-// heldSince returns when the obstacle of a run began.
-func (w *Waits) heldSince(run *period) task.Time {
+// quoteNoErrors is the argument of NewExaminer for reasons that must not quote any task's errors.
+func quoteNoErrors(string) bool { return false }
+
+// obstacleSince returns when the obstacle of a run began.
+func (w *Waits) obstacleSince(run *period) task.Time {
 	last := w.last.Load()
-	since := cmp.Or(last.held[run.ID], last.at)
+	since := cmp.Or(last.obstacleSince[run.ID], last.at)
 	// While a worker tries again to reach a task's handler, the task is running, so a sample sees
 	// no obstacle. The task records since when its handler has been unreachable, which may be
 	// earlier.
@@ -173,5 +186,5 @@ func (w *Waits) wasPostponed(retry *task.RunRetry) bool {
 	return ok && at == retry.FailedAt
 }
 
-// ledSince returns the time since which this member has known a leader.
-func (w *Waits) ledSince() task.Time { return w.last.Load().led }
+// leaderKnownSince returns the time since which this member has known a leader.
+func (w *Waits) leaderKnownSince() task.Time { return w.last.Load().leaderKnownSince }

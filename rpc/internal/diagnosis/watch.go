@@ -24,13 +24,13 @@ type Watch struct {
 	Now    func() time.Time
 	Waits  *Waits
 
-	mu sync.Mutex // guards seen
+	mu sync.Mutex // guards recentProblems
 
-	// seen maps a schedule's ID to the problem that was last found for it, and keeps that problem
-	// for alert.ResolveDelay. Some problems, such as a failed attempt or a wait for a worker, leave
-	// no record when they end. The alerts and the metrics call Examine at different times, so
-	// without seen, each would miss the brief problems that only the other has found.
-	seen map[task.ID]finding
+	// recentProblems maps a schedule's ID to the problem that was last found for it, and keeps that
+	// problem for alert.ResolveDelay. Some problems, such as a failed attempt or a wait for a worker,
+	// leave no record when they end. The alerts and the metrics call Examine at different times, so
+	// without this map, each would miss the brief problems that only the other has found.
+	recentProblems map[task.ID]finding
 }
 
 // Examine calls visit for every schedule in this member's state, in the order of their names. The
@@ -40,20 +40,24 @@ func (w *Watch) Examine(
 	ctx context.Context, visit func(schedule *task.Schedule, report *ScheduleReport, alerting bool),
 ) (err error) {
 	now := w.Now()
-	recent := func(problem *finding) bool {
+	isRecent := func(problem *finding) bool {
 		// Abs is needed because the clock may have been set back to before the problem's end.
-		return problem != nil && now.Sub(time.UnixMicro(problem.until)).Abs() < alert.ResolveDelay
+		return problem != nil && now.Sub(time.UnixMicro(problem.endedAt)).Abs() < alert.ResolveDelay
 	}
 
 	w.mu.Lock()
-	maps.DeleteFunc(w.seen, func(_ task.ID, problem finding) bool { return !recent(&problem) })
+	maps.DeleteFunc(w.recentProblems, func(_ task.ID, problem finding) bool {
+		return !isRecent(&problem)
+	})
 	w.mu.Unlock()
 
 	// The member cannot apply log entries while a view is open, so each page has a view of its own.
-	for after, more := "", true; more && err == nil; {
+	after := "" // the name of the last schedule that was visited
+	more := true
+	for more && err == nil {
 		err = w.Node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
 			page := view.Schedules("" /* prefix */, after, ExaminedAtOnce)
-			exam := NewExaminer(view, w.Node.Sessions(), now, func(string) bool { return false })
+			exam := NewExaminer(view, w.Node.Sessions(), now, quoteNoErrors)
 			for i := range page {
 				schedule := &page[i]
 				report := exam.Schedule(schedule, w.Waits)
@@ -64,8 +68,8 @@ func (w *Watch) Examine(
 					}
 				}
 
-				w.share(schedule.ID, &report, now.UnixMicro())
-				visit(schedule, &report, report.needsAttention() || recent(report.problem))
+				w.carryOverProblem(schedule.ID, &report, now.UnixMicro())
+				visit(schedule, &report, report.needsAttention() || isRecent(report.problem))
 				after = schedule.Name
 			}
 			more = len(page) == ExaminedAtOnce
@@ -90,31 +94,31 @@ func (e *Examiner) fingerprint(id task.ID) string {
 	return filter.Fingerprint(&subject).String()
 }
 
-// share passes a schedule's problems from one call of Examine to later ones. If the report has a
-// current problem that is not acknowledged, share stores it in w.seen. Otherwise it adds the stored
-// problem to the report as one that has ended, unless that problem has been acknowledged or the
-// report has one that ended no earlier.
-func (w *Watch) share(id task.ID, report *ScheduleReport, now task.Time) {
+// carryOverProblem passes a schedule's problems from one call of Examine to later ones. If the
+// report has a current problem that is not acknowledged, w.recentProblems keeps it.
+// Otherwise carryOverProblem adds the stored problem to the report as one that has ended, unless
+// that problem has been acknowledged or the report has one that ended no earlier.
+func (w *Watch) carryOverProblem(id task.ID, report *ScheduleReport, now task.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	if report.needsAttention() {
-		if w.seen == nil {
-			w.seen = map[task.ID]finding{}
+		if w.recentProblems == nil {
+			w.recentProblems = map[task.ID]finding{}
 		}
 
 		// The stored copy ends at the present time, which is the last time at which it was seen.
 		problem := *report.problem
-		problem.until = now
-		w.seen[id] = problem
+		problem.endedAt = now
+		w.recentProblems[id] = problem
 		return
 	}
 
-	seen, ok := w.seen[id]
+	seen, ok := w.recentProblems[id]
 	if !ok || seen.isAcknowledged(&report.notes) {
 		return
 	}
-	if report.problem == nil || report.problem.until < seen.until {
+	if report.problem == nil || report.problem.endedAt < seen.endedAt {
 		report.problem = &seen
 		report.latest = max(report.latest, seen.since)
 	}
@@ -132,7 +136,7 @@ func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem
 			problem.Acknowledgement = &alert.Acknowledgement{
 				By:      note.GetBy(),
 				Reason:  note.GetReason(),
-				Problem: report.acknowledged,
+				Problem: report.acknowledgedReason,
 			}
 		}
 
@@ -141,7 +145,7 @@ func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem
 			problem.Reason = found.reason
 			problem.Queues = schedule.Queues()
 			problem.Latest = report.latest
-			problem.Until = found.until
+			problem.Until = found.endedAt
 			problem.Fingerprint = found.fingerprint
 			if found.task != 0 {
 				problem.TaskID = found.task.String()
@@ -186,7 +190,8 @@ func (w *Watch) Evidence(ctx context.Context, taskID string) (lastError, text st
 		if bytes.HasPrefix(chunk.GetData(), []byte(encryptedMark)) {
 			return lastError, "(encrypted)"
 		}
-		if chunk.GetToken() == chunks[len(chunks)-1].GetToken() {
+		ofLastLease := chunk.GetToken() == chunks[len(chunks)-1].GetToken()
+		if ofLastLease {
 			data = append(data, chunk.GetData()...)
 		}
 	}
