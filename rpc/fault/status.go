@@ -33,9 +33,9 @@ const LeaderHeader = "rowlock-leader"
 
 // Retry delays for errors from lower layers.
 const (
-	retryOverloaded = 50 * time.Millisecond
-	retryNoSpace    = 5 * time.Second
-	retryNoMemory   = 5 * time.Second
+	overloadedRetryDelay = 50 * time.Millisecond
+	noSpaceRetryDelay    = 5 * time.Second
+	noMemoryRetryDelay   = 5 * time.Second
 )
 
 // These texts are appended to errors from lower layers, to name the limit and the remedy.
@@ -50,8 +50,8 @@ type codeReason struct {
 	reason string
 }
 
-// codeStatus maps each state machine error to its status code and reason.
-var codeStatus = map[task.Code]codeReason{
+// statusByCode maps each state machine error to its status code and reason.
+var statusByCode = map[task.Code]codeReason{
 	task.UniqueTaken:       {codes.AlreadyExists, "unique_taken"},
 	task.NotLive:           {codes.NotFound, "not_found"},
 	task.StaleToken:        {codes.FailedPrecondition, "stale_token"},
@@ -164,10 +164,10 @@ func typedStatus(err error) *status.Status {
 		meta := map[string]string{"state": onOperation.Op.GetState().String()}
 		return withInfo(codes.FailedPrecondition, "wrong_state", onOperation.Error(), meta)
 	case errors.As(err, &onBatch):
-		mapped := codeStatus[onBatch.Code]
+		mapped := statusByCode[onBatch.Code]
 		return withInfo(mapped.code, mapped.reason, onBatch.Error(), nil)
 	case errors.As(err, &code):
-		mapped := codeStatus[code]
+		mapped := statusByCode[code]
 		return withInfo(mapped.code, mapped.reason, code.Error(), nil)
 	case errors.As(err, &notLeader):
 		var meta map[string]string
@@ -190,16 +190,16 @@ func sentinelStatus(err error) *status.Status {
 
 	case errors.Is(err, nodeerror.ErrOverloaded):
 		s := withInfo(codes.ResourceExhausted, "overloaded", err.Error()+adviceOverloaded, nil)
-		return withRetry(s, retryOverloaded)
+		return withRetry(s, overloadedRetryDelay)
 	case errors.Is(err, nodeerror.ErrNoSpace):
 		s := withInfo(codes.ResourceExhausted, "no_space", err.Error()+adviceNoSpace, nil)
-		return withRetry(s, retryNoSpace)
+		return withRetry(s, noSpaceRetryDelay)
 	case errors.Is(err, nodeerror.ErrNoMemory):
 		s := withInfo(codes.ResourceExhausted, "no_memory", err.Error(), nil)
-		return withRetry(s, retryNoMemory)
+		return withRetry(s, noMemoryRetryDelay)
 	case errors.Is(err, nodeerror.ErrTooManySessions):
 		s := withInfo(codes.ResourceExhausted, "too_many_sessions", err.Error(), nil)
-		return withRetry(s, retryNoMemory)
+		return withRetry(s, noMemoryRetryDelay)
 	case errors.Is(err, nodeerror.ErrTooManyWeights):
 		return withInfo(codes.ResourceExhausted, "too_many_weights", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrTooManyHolds):
@@ -237,7 +237,7 @@ func sentinelStatus(err error) *status.Status {
 
 // taskStatus converts an error about one task to a status.
 func taskStatus(e *Task) *status.Status {
-	mapped := codeStatus[e.Code]
+	mapped := statusByCode[e.Code]
 	meta := map[string]string{}
 	if e.ID != 0 {
 		meta["task_id"] = e.ID.String()
@@ -267,14 +267,14 @@ func quotaStatus(e *task.QuotaError) *status.Status {
 	meta["max"] = strconv.FormatUint(e.Max, 10)
 	if e.Limit == task.LimitSessions {
 		s := withInfo(codes.ResourceExhausted, "too_many_sessions", e.Error(), meta)
-		return withRetry(s, retryNoMemory)
+		return withRetry(s, noMemoryRetryDelay)
 	}
 	return withInfo(codes.ResourceExhausted, reasonQuota, e.Error(), meta)
 }
 
 // scheduleStatus converts a schedule error to a status.
 func scheduleStatus(e *Schedule) *status.Status {
-	mapped := codeStatus[e.Code]
+	mapped := statusByCode[e.Code]
 	meta := map[string]string{"schedule": e.Name}
 	if e.ID != 0 {
 		meta["task_id"] = e.ID.String()
@@ -289,7 +289,7 @@ func (e *Import) status() codeReason {
 	}
 	var code task.Code
 	_ = errors.As(e.Code, &code) // any other error is a task.Code
-	return codeStatus[code]
+	return statusByCode[code]
 }
 
 // graphStatus returns the status of the wrapped error, with the ref of the graph's task added.
@@ -304,15 +304,16 @@ func graphStatus(e *InGraph) *status.Status {
 	return withInfo(inner.Code(), Reason(inner), e.Error(), meta)
 }
 
-// maxMessage limits the text of a status. Errors may quote their input, and gRPC copies the text
+// maxMessageBytes limits the text of a status. Errors may quote their input, and gRPC copies the text
 // several times into a header.
-const maxMessage = 4 << 10
+const maxMessageBytes = 4 << 10
 
 // withInfo returns a status with an ErrorInfo. It removes the middle of a text that is too long,
 // because the remedy is usually at the end.
 func withInfo(code codes.Code, reason, text string, meta map[string]string) *status.Status {
-	if len(text) > maxMessage {
-		text = strings.ToValidUTF8(text[:maxMessage/2]+"…"+text[len(text)-maxMessage/2:], "")
+	if len(text) > maxMessageBytes {
+		const half = maxMessageBytes / 2
+		text = strings.ToValidUTF8(text[:half]+"…"+text[len(text)-half:], "")
 	}
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: errorDomain, Metadata: meta}
 	return withDetail(status.New(code, text), info)
@@ -359,7 +360,7 @@ var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome",
 // hintedError adds the leader's API address to a NotLeaderError, which has only the Raft address.
 type hintedError struct {
 	error
-	api string
+	leaderAPI string
 }
 
 func (e *hintedError) Unwrap() error { return e.error }
@@ -377,7 +378,7 @@ func WithLeader(err error, leaderAPI func() string) error {
 func leaderOf(err error) string {
 	var hinted *hintedError
 	if errors.As(err, &hinted) {
-		return hinted.api
+		return hinted.leaderAPI
 	}
 	return ""
 }
@@ -429,7 +430,8 @@ func CodeName(code codes.Code) string {
 
 	var name strings.Builder
 	for i, r := range code.String() {
-		if i > 0 && r >= 'A' && r <= 'Z' && code != codes.OK {
+		startsWord := i > 0 && r >= 'A' && r <= 'Z'
+		if startsWord && code != codes.OK {
 			name.WriteByte('_')
 		}
 		name.WriteRune(r)

@@ -78,7 +78,7 @@ func TestStatusDetails(t *testing.T) {
 	if taken.GetMetadata()["task_id"] != task.ID(42).String() || taken.GetDomain() != errorDomain {
 		t.Errorf("a taken key: %v", taken)
 	}
-	if _, retry := info(Status(raftfsm.ErrOverloaded)); retry.GetRetryDelay().AsDuration() != retryOverloaded {
+	if _, retry := info(Status(raftfsm.ErrOverloaded)); retry.GetRetryDelay().AsDuration() != overloadedRetryDelay {
 		t.Errorf("overloaded: %v", retry)
 	}
 	err := WithLeader(&raftfsm.NotLeaderError{Leader: "n2:7301"}, func() string { return "n2:7300" })
@@ -104,7 +104,7 @@ func TestReasonsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	for code, c := range codeStatus {
+	for code, c := range statusByCode {
 		if code == task.OK || c.reason == "" {
 			continue
 		}
@@ -118,7 +118,7 @@ func TestLimitErrorsNameTheLimitAndTheRemedy(t *testing.T) {
 	limits := []error{
 		ErrWaiters, ErrLong, raftfsm.ErrOverloaded, raftfsm.ErrNoSpace, &Task{Code: task.TooManyBatches}, &Batch{Code: task.TooManyBatches},
 	}
-	for code, c := range codeStatus {
+	for code, c := range statusByCode {
 		if c.code == codes.ResourceExhausted || strings.HasPrefix(c.reason, "too_many") {
 			limits = append(limits, code)
 		}

@@ -33,8 +33,8 @@ var (
 		"the form is too large (limit %d bytes): send the fields as JSON", MaxHeader)
 )
 
-// sourceOf describes a request's body to package intake. limit is its largest size in bytes.
-func sourceOf(w http.ResponseWriter, r *http.Request, limit int) intake.Body {
+// intakeBody describes a request's body to package intake. limit is its largest size in bytes.
+func intakeBody(w http.ResponseWriter, r *http.Request, limit int) intake.Body {
 	return intake.Body{
 		Reader:  r.Body,
 		Aborter: readAborter{w},
@@ -62,7 +62,7 @@ func readBody(
 ) error {
 	// ReadJSON returns io.EOF for a blank body. decode must still run, to read the path and the
 	// query.
-	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), into, decode)
+	err := memory.ReadJSON(r.Context(), intakeBody(w, r, MaxBody), into, decode)
 	if errors.Is(err, io.EOF) {
 		err = decode(nil, nil)
 	}
@@ -87,7 +87,8 @@ func readBody(
 // label, such a request could be taken for a GET.
 func labelEmptyObjectAsJSON(r *http.Request) {
 	// Only a body that is just long enough for {} and a little white space is read.
-	if r.ContentLength < 2 || r.ContentLength > 8 {
+	const shortest, longest = 2, 8
+	if r.ContentLength < shortest || r.ContentLength > longest {
 		return
 	}
 
@@ -110,7 +111,7 @@ func (s *Server) readJSON(
 	memory := s.cfg.Budget.NewRequest()
 	defer memory.Release()
 
-	source := sourceOf(w, r, limit)
+	source := intakeBody(w, r, limit)
 	err := memory.ReadText(r.Context(), source, authenticated, func(text []byte) error {
 		return decodeStrict(text, into)
 	})
@@ -168,8 +169,8 @@ func drainUnlessExpecting(w http.ResponseWriter, r *http.Request, limit int64) {
 	}
 }
 
-// authenticated verifies a request's credentials before its query or body is read.
-func (s *Server) authenticated(next http.Handler) http.Handler {
+// requireAuthentication verifies a request's credentials before its query or body is read.
+func (s *Server) requireAuthentication(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		err := s.checkCluster(r)
 		if err == nil {

@@ -27,23 +27,26 @@ import (
 // EmitDefaultValues, with two differences:
 //
 //   - Invalid UTF-8 is replaced instead of causing an error.
-//   - Some responses embed a payload or result verbatim, if it is JSON (see embedded).
+//   - Some responses embed a payload or result verbatim, if it is JSON (see bytesToEmbed).
 //
 // protojson would take over a third of the server's CPU time per task, so the encoder reads the
 // generated structs directly. It supports only the types that responses use.
 // TestEncodeEqualsProtoJSON keeps the two encodings equal.
 //
-// The file proceeds from the whole to its parts: value selects a method by type, and the methods
-// for messages, lists and maps call value for each element. They write a comma after every element,
-// and end removes the last one.
+// The file proceeds from the whole to its parts: writeValue selects a method by type, and the
+// methods for messages, lists and maps call writeValue for each element. They write a comma after
+// every element, and writeClosing removes the last one. For example, a list of two numbers grows
+// like this:
+//
+//	[    [1,    [1,2,    [1,2]
 
 // encoder accumulates the JSON text of one response. An error does not stop it.
 type encoder struct {
 	text []byte
 
-	// embeds is set if the response has fields such as payload_json and result_json filled in. Such
+	// embedsJSON is set if the response has fields such as payload_json and result_json filled in. Such
 	// a field shows the content of a bytes field as JSON, where the bytes field itself has base64.
-	embeds bool
+	embedsJSON bool
 
 	err error // all errors so far
 }
@@ -53,103 +56,102 @@ func encode(buffer []byte, response proto.Message) ([]byte, error) {
 	e := encoder{text: buffer}
 	switch response.(type) {
 	case *pb.LeaseResponse, *pb.GetTaskResponse, *pb.WaitTaskResponse:
-		e.embeds = true
+		e.embedsJSON = true
 	}
 
-	e.value(reflect.ValueOf(response))
+	e.writeValue(reflect.ValueOf(response))
 	return e.text, e.err
 }
 
-// value writes a value of any supported type. As in protojson, 64-bit integers are quoted.
-func (e *encoder) value(v reflect.Value) {
+// writeValue writes a value of any supported type. As in protojson, 64-bit integers are quoted.
+func (e *encoder) writeValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
-		e.string(v.String())
+		e.writeString(v.String())
 	case reflect.Bool:
 		e.text = strconv.AppendBool(e.text, v.Bool())
 	case reflect.Int32:
-		e.int32(v)
+		e.writeInt32(v)
 	case reflect.Uint32:
 		e.text = strconv.AppendUint(e.text, v.Uint(), 10)
 	case reflect.Int64:
-		e.raw(`"`)
+		e.writeRaw(`"`)
 		e.text = strconv.AppendInt(e.text, v.Int(), 10)
-		e.raw(`"`)
+		e.writeRaw(`"`)
 	case reflect.Uint64:
-		e.raw(`"`)
+		e.writeRaw(`"`)
 		e.text = strconv.AppendUint(e.text, v.Uint(), 10)
-		e.raw(`"`)
+		e.writeRaw(`"`)
 	case reflect.Float32, reflect.Float64:
-		e.float(v)
+		e.writeFloat(v)
 	case reflect.Slice:
-		e.list(v)
+		e.writeSlice(v)
 	case reflect.Map:
-		e.pairs(v)
+		e.writeMap(v)
 	default:
-		e.pointer(v)
+		e.writePointer(v)
 	}
 }
 
-// pointer writes a message or an optional scalar.
-func (e *encoder) pointer(v reflect.Value) {
-	// An unset field never gets here, because the members method omits it. A nil pointer is
-	// therefore an element of a list or map, or the whole response, and is written as an empty
-	// message.
+// writePointer writes a message or an optional scalar.
+func (e *encoder) writePointer(v reflect.Value) {
+	// An unset field never gets here, because writeFields omits it. A nil pointer is therefore an
+	// element of a list or map, or the whole response, and is written as an empty message.
 	if v.IsNil() {
 		v = reflect.New(v.Type().Elem())
 	}
 
 	switch target := v.Interface().(type) {
 	case *timestamppb.Timestamp:
-		e.time(target)
+		e.writeTimestamp(target)
 	case *structpb.Value:
-		e.encoded(protojson.Marshal(target))
+		e.writeEncoded(protojson.Marshal(target))
 	case proto.Message:
-		e.raw("{")
-		e.members(v)
-		e.end('}')
+		e.writeRaw("{")
+		e.writeFields(v)
+		e.writeClosing('}')
 	default:
-		e.value(v.Elem())
+		e.writeValue(v.Elem())
 	}
 }
 
-// members writes the fields of the generated struct that v points to, without braces.
-func (e *encoder) members(v reflect.Value) {
+// writeFields writes the fields of the generated struct that v points to, without braces.
+func (e *encoder) writeFields(v reflect.Value) {
 	holder := v.Elem()
 	for _, field := range fieldsOf(holder.Type()) {
 		value := holder.Field(field.index)
 		switch {
-		case field.verbatim && e.embeds:
-			e.embed(v.Interface(), field.key)
+		case field.verbatim && e.embedsJSON:
+			e.writeEmbedded(v.Interface(), field.key)
 		case field.optional && value.IsNil(): // an unset field is omitted
 		case value.Kind() == reflect.Interface:
 			// A oneof points to a wrapper struct, whose only field is the one that is set.
-			e.members(value.Elem())
+			e.writeFields(value.Elem())
 		default:
-			e.raw(field.key)
-			e.value(value)
-			e.raw(",")
+			e.writeRaw(field.key)
+			e.writeValue(value)
+			e.writeRaw(",")
 		}
 	}
 }
 
-// embed writes a field such as payload_json by copying the content of the corresponding bytes
+// writeEmbedded writes a field such as payload_json by copying the content of the corresponding bytes
 // field, such as payload. Converting the content to a protobuf Value would lose the order of keys
 // and the precision of long numbers. The field is omitted unless message.IsPortableJSON accepts the
 // content.
-func (e *encoder) embed(holder any, key string) {
-	data := embedded(holder, key)
+func (e *encoder) writeEmbedded(holder any, key string) {
+	data := bytesToEmbed(holder, key)
 	if !message.IsPortableJSON(data) {
 		return
 	}
-	e.raw(key)
+	e.writeRaw(key)
 	e.text = append(e.text, data...)
-	e.raw(",")
+	e.writeRaw(",")
 }
 
-// embedded returns the bytes to copy into a field such as payload_json, or nil if there are none.
+// bytesToEmbed returns the bytes to copy into a field such as payload_json, or nil if there are none.
 // holder is the message that has the field, and key is the field's quoted name with a colon.
-func embedded(holder any, key string) []byte {
+func bytesToEmbed(holder any, key string) []byte {
 	if wait, ok := holder.(*pb.WaitTaskResponse); ok && key == `"checkpoint_json":` {
 		return wait.GetCheckpoint().GetValue()
 	}
@@ -168,87 +170,89 @@ func embedded(holder any, key string) []byte {
 	return nil
 }
 
-// list writes a slice: a bytes field as a string in base64, and a repeated field as an array.
-func (e *encoder) list(v reflect.Value) {
-	if v.Type().Elem().Kind() == reflect.Uint8 {
-		e.raw(`"`)
+// writeSlice writes a slice: a bytes field as a string in base64, and a repeated field as an array.
+func (e *encoder) writeSlice(v reflect.Value) {
+	isBytes := v.Type().Elem().Kind() == reflect.Uint8
+	if isBytes {
+		e.writeRaw(`"`)
 		e.text = base64.StdEncoding.AppendEncode(e.text, v.Bytes())
-		e.raw(`"`)
+		e.writeRaw(`"`)
 		return
 	}
 
-	e.raw("[")
+	e.writeRaw("[")
 	for i := range v.Len() {
-		e.value(v.Index(i))
-		e.raw(",")
+		e.writeValue(v.Index(i))
+		e.writeRaw(",")
 	}
-	e.end(']')
+	e.writeClosing(']')
 }
 
-// pairs writes a map in the order of its keys, which are strings throughout the API.
-func (e *encoder) pairs(v reflect.Value) {
+// writeMap writes a map in the order of its keys, which are strings throughout the API.
+func (e *encoder) writeMap(v reflect.Value) {
 	keys := v.MapKeys()
 	slices.SortFunc(keys, func(a, b reflect.Value) int {
 		return strings.Compare(a.String(), b.String())
 	})
 
-	e.raw("{")
+	e.writeRaw("{")
 	for _, key := range keys {
-		e.value(key)
-		e.raw(":")
-		e.value(v.MapIndex(key))
-		e.raw(",")
+		e.writeValue(key)
+		e.writeRaw(":")
+		e.writeValue(v.MapIndex(key))
+		e.writeRaw(",")
 	}
-	e.end('}')
+	e.writeClosing('}')
 }
 
-// int32 writes a number, or its name if it is a known value of an enum.
-func (e *encoder) int32(v reflect.Value) {
+// writeInt32 writes a number, or its name if it is a known value of an enum.
+func (e *encoder) writeInt32(v reflect.Value) {
 	if enum, ok := reflect.TypeAssert[protoreflect.Enum](v); ok {
 		if known := enum.Descriptor().Values().ByNumber(enum.Number()); known != nil {
-			e.string(string(known.Name()))
+			e.writeString(string(known.Name()))
 			return
 		}
 	}
 	e.text = strconv.AppendInt(e.text, v.Int(), 10)
 }
 
-// float writes a number, or a string for the values that JSON has no number for.
-func (e *encoder) float(v reflect.Value) {
+// writeFloat writes a number, or a string for the values that JSON has no number for.
+func (e *encoder) writeFloat(v reflect.Value) {
 	number := v.Float()
 	magnitude := math.Abs(number)
 	needsExponent := (magnitude != 0 && magnitude < 1e-6) || magnitude >= 1e21
 
 	switch {
 	case math.IsNaN(number):
-		e.raw(`"NaN"`)
+		e.writeRaw(`"NaN"`)
 	case math.IsInf(number, 1):
-		e.raw(`"Infinity"`)
+		e.writeRaw(`"Infinity"`)
 	case math.IsInf(number, -1):
-		e.raw(`"-Infinity"`)
+		e.writeRaw(`"-Infinity"`)
 	case needsExponent:
 		// encoding/json writes exponents as protojson does: 1e-7, where strconv has 1e-07.
-		e.encoded(json.Marshal(v.Interface()))
+		e.writeEncoded(json.Marshal(v.Interface()))
 	default:
 		e.text = strconv.AppendFloat(e.text, number, 'f', -1, v.Type().Bits())
 	}
 }
 
-// time writes a timestamp in RFC 3339 format, in UTC and with 0, 3, 6 or 9 fractional digits.
-func (e *encoder) time(timestamp *timestamppb.Timestamp) {
+// writeTimestamp writes a timestamp in RFC 3339 format, in UTC and with 0, 3, 6 or 9 fractional
+// digits.
+func (e *encoder) writeTimestamp(timestamp *timestamppb.Timestamp) {
 	e.err = errors.Join(e.err, timestamp.CheckValid())
 
-	e.raw(`"`)
+	e.writeRaw(`"`)
 	e.text = timestamp.AsTime().AppendFormat(e.text, time.RFC3339Nano)
 
 	// The layout drops all trailing zeros of the fraction, so some are put back before the Z.
 	e.text = e.text[:len(e.text)-len("Z")]
-	e.raw(fractionPadding(timestamp.GetNanos()))
-	e.raw(`Z"`)
+	e.writeRaw(fractionPadding(timestamp.GetNanos()))
+	e.writeRaw(`Z"`)
 }
 
 // fractionPadding returns the zeros that extend the significant digits of a fraction of a second to
-// a multiple of three.
+// a multiple of three. For example, .5 needs "00", .1234 needs "00" too, and .123 needs none.
 func fractionPadding(nanos int32) string {
 	digits := 9
 	for digits > 0 && nanos%10 == 0 {
@@ -265,18 +269,18 @@ func fractionPadding(nanos int32) string {
 	return ""
 }
 
-// string writes a quoted string. It replaces invalid UTF-8.
-func (e *encoder) string(text string) {
+// writeString writes a quoted string. It replaces invalid UTF-8.
+func (e *encoder) writeString(text string) {
 	if !needsEscaping(text) && utf8.ValidString(text) {
-		e.raw(`"`)
-		e.raw(text)
-		e.raw(`"`)
+		e.writeRaw(`"`)
+		e.writeRaw(text)
+		e.writeRaw(`"`)
 		return
 	}
 
 	// encoding/json cannot do the escaping, because it also escapes HTML and protojson does not.
 	valid := strings.ToValidUTF8(text, string(utf8.RuneError))
-	e.encoded(protojson.Marshal(structpb.NewStringValue(valid)))
+	e.writeEncoded(protojson.Marshal(structpb.NewStringValue(valid)))
 }
 
 // needsEscaping reports whether text has a character that a JSON string cannot contain literally.
@@ -289,17 +293,17 @@ func needsEscaping(text string) bool {
 	return false
 }
 
-// raw writes text without quoting or escaping it.
-func (e *encoder) raw(text string) { e.text = append(e.text, text...) }
+// writeRaw writes text without quoting or escaping it.
+func (e *encoder) writeRaw(text string) { e.text = append(e.text, text...) }
 
-// encoded writes the output of another JSON encoder, and records its error.
-func (e *encoder) encoded(text []byte, err error) {
+// writeEncoded writes the output of another JSON encoder, and records its error.
+func (e *encoder) writeEncoded(text []byte, err error) {
 	e.text = append(e.text, text...)
 	e.err = errors.Join(e.err, err)
 }
 
-// end closes an object or an array, and removes the comma after its last element.
-func (e *encoder) end(bracket byte) {
+// writeClosing closes an object or an array, and removes the comma after its last element.
+func (e *encoder) writeClosing(bracket byte) {
 	if last := len(e.text) - 1; e.text[last] == ',' {
 		e.text = e.text[:last]
 	}

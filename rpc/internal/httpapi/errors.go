@@ -61,5 +61,5 @@ func writeError(w http.ResponseWriter, code int, e ErrorBody) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	write(w, append(body, '\n'))
+	writeBody(w, append(body, '\n'))
 }

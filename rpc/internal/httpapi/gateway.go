@@ -165,7 +165,7 @@ func respond(w http.ResponseWriter, response proto.Message) {
 	header := w.Header()
 	header["Content-Type"] = []string{"application/json"}
 	header["Content-Length"] = []string{strconv.Itoa(len(text))}
-	write(w, text)
+	writeBody(w, text)
 }
 
 // dialGateway returns a pool of connections to the gRPC server in this process.

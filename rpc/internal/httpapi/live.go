@@ -110,14 +110,14 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 		refuse(w, err)
 		return
 	}
-	if !s.followers.Take(visit.Team(), 1) {
+	if !s.liveSlots.Take(visit.Team(), 1) {
 		refuse(w, fault.New(codes.ResourceExhausted, "too_many_watchers",
 			"this member has reached its limit of %d live streams: close some, poll instead, or use another member", MaxLiveStreams))
 		return
 	}
 	s.cfg.LiveStreams.Inc()
 	defer func() {
-		s.followers.Release(visit.Team(), 1)
+		s.liveSlots.Release(visit.Team(), 1)
 		s.cfg.LiveStreams.Dec()
 	}()
 	out := &sseWriter{w: w, control: http.NewResponseController(w)}

@@ -31,7 +31,7 @@ func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.R
 	m := rt.request.New()
 	request := m.Interface()
 	if rt.writes {
-		d := writeDecoder{route: rt, http: r, parameter: parameter, request: m, ignored: func(name string) { log.add(rt, name) }}
+		d := writeDecoder{route: rt, http: r, pathValue: parameter, request: m, onIgnored: func(name string) { log.add(rt, name) }}
 		if err := readBody(w, r, memory, request, d.decode); err != nil {
 			return nil, err
 		}

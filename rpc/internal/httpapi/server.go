@@ -101,7 +101,7 @@ type Server struct {
 	routes    http.Handler   // all routes, without the wrappers that newHTTP adds
 	api       http.Handler   // serves /v1/
 	live      *live.Hub      // serves the streams of POST /v1/live
-	followers *slots.Pool    // limits the number of those streams
+	liveSlots *slots.Pool    // limits the number of those streams
 	ignored   ignoredLog     // logs the unknown names in requests that are ignored
 }
 
@@ -109,7 +109,7 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:       cfg,
-		followers: slots.New(MaxLiveStreams),
+		liveSlots: slots.New(MaxLiveStreams),
 		ignored:   ignoredLog{logger: cfg.Logger},
 	}
 	s.live = live.New(s.callAPI)
@@ -143,30 +143,31 @@ func (s *Server) Close() error { return s.gateway.Close() }
 func (s *Server) newHTTP() *http.Server {
 	mux := http.NewServeMux()
 	s.api = gateway.Slashes(http.HandlerFunc(s.serveAPI))
-	mux.Handle("/v1/", s.authenticated(s.api))
-	mux.Handle("GET /v1/events", s.authenticated(http.HandlerFunc(s.serveEvents)))
+	mux.Handle("/v1/", s.requireAuthentication(s.api))
+	mux.Handle("GET /v1/events", s.requireAuthentication(http.HandlerFunc(s.serveEvents)))
 	mux.HandleFunc("POST /v1/live", s.serveLive)
 	s.serveSignIn(mux)
 
-	mux.HandleFunc("GET /healthz", s.alive)
-	mux.HandleFunc("GET /readyz", s.ready)
+	mux.HandleFunc("GET /healthz", s.serveLiveness)
+	mux.HandleFunc("GET /readyz", s.serveReadiness)
 
 	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		write(w, gateway.OpenAPI)
+		writeBody(w, gateway.OpenAPI)
 	})
 	mux.HandleFunc("GET /openapi3.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		write(w, gateway.OpenAPI3())
+		writeBody(w, gateway.OpenAPI3())
 	})
 
 	if s.cfg.Gatherer != nil {
 		options := promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 30 * time.Second}
 		metrics := promhttp.HandlerFor(s.cfg.Gatherer, options)
-		mux.Handle("GET /metrics", s.guarded(access.Observe, metrics))
+		mux.Handle("GET /metrics", s.requirePermission(access.Observe, metrics))
 	}
 	if s.cfg.Pprof {
-		mux.Handle("/debug/pprof/", s.guarded(access.Administer, http.HandlerFunc(serveProfiles)))
+		profiles := http.HandlerFunc(serveProfiles)
+		mux.Handle("/debug/pprof/", s.requirePermission(access.Administer, profiles))
 	}
 	if s.cfg.Dashboard != nil {
 		mux.Handle("GET /{$}", s.cfg.Dashboard)
@@ -202,11 +203,11 @@ func serveProfiles(w http.ResponseWriter, r *http.Request) {
 	handler.ServeHTTP(w, r)
 }
 
-// alive serves the liveness probe, whose failure makes a supervisor restart the process. A member
-// that was removed from the cluster rejoins when it is restarted. The probe therefore fails if the
-// member was removed while it did not respond, because a restart repairs that. It succeeds if a
-// working member was removed, because a restart would undo the removal.
-func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
+// serveLiveness serves the liveness probe, whose failure makes a supervisor restart the process. A
+// member that was removed from the cluster rejoins when it is restarted. The probe therefore fails
+// if the member was removed while it did not respond, because a restart repairs that. It succeeds
+// if a working member was removed, because a restart would undo the removal.
+func (s *Server) serveLiveness(w http.ResponseWriter, _ *http.Request) {
 	node, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool })
 	if ok && node.RemovedWhileUnresponsive() {
 		writeText(w, http.StatusServiceUnavailable,
@@ -216,10 +217,10 @@ func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "ok")
 }
 
-// ready serves the readiness probe. A member is ready if it knows a leader and is not lagging
+// serveReadiness serves the readiness probe. A member is ready if it knows a leader and is not lagging
 // behind it. A lack of disk space or memory does not make it unready, because requests go to the
 // leader anyway, and workers can still report the outcomes of their tasks.
-func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
 	status := s.cfg.Node.Status()
 	lag := status.CommitIndex - min(status.AppliedIndex, status.CommitIndex)
 
@@ -237,7 +238,8 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("%d log entries behind", lag))
 	case !status.Follows:
 		writeText(w, http.StatusServiceUnavailable,
-			fmt.Sprintf("this member has been behind the leader for %.0f s", status.Behind.Seconds()))
+			fmt.Sprintf("this member has been behind the leader for %.0f s",
+				status.Behind.Seconds()))
 	case status.Degraded != "":
 		writeText(w, http.StatusOK, "ready, but "+status.Degraded)
 	default:
@@ -248,15 +250,15 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
-	write(w, []byte(text+"\n"))
+	writeBody(w, []byte(text+"\n"))
 }
 
-// write sends a response body. It ignores errors, which mean that the client has disconnected.
-func write(w http.ResponseWriter, body []byte) { _, _ = w.Write(body) }
+// writeBody sends a response body. It ignores errors, which mean that the client has disconnected.
+func writeBody(w http.ResponseWriter, body []byte) { _, _ = w.Write(body) }
 
-// guarded authorizes a route that has no gRPC method, such as /metrics. The caller must be
+// requirePermission authorizes a route that has no gRPC method, such as /metrics. The caller must be
 // permitted to perform the action on all queues.
-func (s *Server) guarded(action access.Action, next http.Handler) http.Handler {
+func (s *Server) requirePermission(action access.Action, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.cfg.Guard.Request(r, action); err != nil {
 			refuse(w, fault.Status(err).Err())

@@ -170,5 +170,5 @@ func writeJSON(w http.ResponseWriter, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	write(w, append(body, '\n'))
+	writeBody(w, append(body, '\n'))
 }

@@ -32,26 +32,27 @@ import (
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
-	parameter string // the value of the route's field in the path
+	pathValue string // the value of the route's field in the path
 	request   protoreflect.Message
-	ignored   func(name string) // called for each name that is ignored
+	onIgnored func(name string) // called for each name that is ignored
 
 	// query has the parameters of the query and of a form that are not ignored.
 	query url.Values
-	// zeros has the fields that the body explicitly sets to their default value. A protobuf message
-	// cannot tell those from unset fields, so a different value in the query would go unnoticed.
-	zeros map[slot]bool
+	// explicitZeros has the fields that the body explicitly sets to their default value. A protobuf
+	// message cannot tell those from unset fields, so a different value in the query would go
+	// unnoticed. For example, the body {"dry_run": false} conflicts with the query ?dry_run=true.
+	explicitZeros map[messageField]bool
 }
 
-// A slot is a field of one message.
-type slot struct {
+// A messageField is a field of one message.
+type messageField struct {
 	holder proto.Message
 	field  protoreflect.FieldDescriptor
 }
 
 // decode fills the request. body is nil if it is blank.
 func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
-	if err := d.addParameters(d.http.URL.RawQuery, d.route.declaresQuery()); err != nil {
+	if err := d.addToQuery(d.http.URL.RawQuery, d.route.declaresQuery()); err != nil {
 		return err
 	}
 
@@ -65,7 +66,7 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 			return errFormTooLarge
 		}
 		strict := d.route.declaresQuery() && d.http.Method == http.MethodPost
-		err = d.addParameters(string(text), strict)
+		err = d.addToQuery(string(text), strict)
 	default:
 		err = d.readJSON(body, limit)
 	}
@@ -75,18 +76,18 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 
 	// The request has the body's fields at this point. Those of the query and then of the path are
 	// added, and each is compared with any value that is already there.
-	if err := d.setQuery(); err != nil {
+	if err := d.mergeQuery(); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	if err := d.setParameter(); err != nil {
+	if err := d.mergePathValue(); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	return nil
 }
 
-// addParameters adds the parameters of a query or a form to d.query. If strict is set, unknown
-// names are added too instead of being ignored, so that setQuery refuses them.
-func (d *writeDecoder) addParameters(text string, strict bool) error {
+// addToQuery adds the parameters of a query or a form to d.query. If strict is set, unknown
+// names are added too instead of being ignored, so that mergeQuery refuses them.
+func (d *writeDecoder) addToQuery(text string, strict bool) error {
 	if text == "" {
 		return nil
 	}
@@ -114,14 +115,14 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 				"unknown field %q in the query: ignoring it could change more than you intend",
 				message.Clip(key))
 		default:
-			d.ignored(key)
+			d.onIgnored(key)
 		}
 	}
 	return nil
 }
 
-// readJSON decodes a JSON body into the request. It records in d.zeros which of the query's fields
-// the body sets to their default, so that setQuery can detect a conflict.
+// readJSON decodes a JSON body into the request. It records in d.explicitZeros which of the query's
+// fields the body sets to their default, so that mergeQuery can detect a conflict.
 func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 	reader := fields.Reader{EmptyLists: true, IgnoreOnlyEmpty: d.route.destructive}
 	if !d.route.body {
@@ -131,32 +132,33 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 			if isFieldName(firstName(name)) {
 				return false
 			}
-			d.ignored(name)
+			d.onIgnored(name)
 			return true
 		}
 	}
 
 	if len(d.query) > 0 {
-		inQuery := map[protoreflect.FieldDescriptor]bool{} // keeps d.zeros small in a large batch
+		// Recording only the query's fields keeps d.explicitZeros small in a large batch.
+		inQuery := map[protoreflect.FieldDescriptor]bool{}
 		for key := range d.query {
 			for _, field := range queryPath(d.request.Descriptor(), key) {
 				inQuery[field] = true
 			}
 		}
 
-		d.zeros = map[slot]bool{}
+		d.explicitZeros = map[messageField]bool{}
 		reader.OnZero = func(m protoreflect.Message, field protoreflect.FieldDescriptor) {
 			if inQuery[field] {
-				d.zeros[slot{m.Interface(), field}] = true
+				d.explicitZeros[messageField{m.Interface(), field}] = true
 			}
 		}
 	}
 	return reader.ReadLimited(body, d.request.Interface(), limit)
 }
 
-// setQuery copies the fields of the query to the request, which already has the fields of the body.
+// mergeQuery copies the fields of the query to the request, which already has the fields of the body.
 // It returns an error if the two give a field different values.
-func (d *writeDecoder) setQuery() error {
+func (d *writeDecoder) mergeQuery() error {
 	if len(d.query) == 0 {
 		return nil
 	}
@@ -200,19 +202,21 @@ func (d *writeDecoder) copyField(
 	if field.IsMap() {
 		entries := to.Mutable(field).Map()
 		agrees = true
-		value.Map().Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
-			agrees = !entries.Has(key) || entries.Get(key).Equal(v)
-			entries.Set(key, v)
+		value.Map().Range(func(key protoreflect.MapKey, entry protoreflect.Value) bool {
+			agrees = !entries.Has(key) || entries.Get(key).Equal(entry)
+			entries.Set(key, entry)
 			return agrees
 		})
 		return agrees
 	}
 
 	oneof := field.ContainingOneof()
-	if oneof != nil && cmp.Or(to.WhichOneof(oneof), field) != field {
+	setsOtherOneofField := oneof != nil && cmp.Or(to.WhichOneof(oneof), field) != field
+	if setsOtherOneofField {
 		return false
 	}
-	if to.Has(field) || d.zeros[slot{to.Interface(), field}] {
+	setInBody := to.Has(field) || d.explicitZeros[messageField{to.Interface(), field}]
+	if setInBody {
 		return to.Get(field).Equal(value)
 	}
 	if from.Has(field) {
@@ -221,28 +225,29 @@ func (d *writeDecoder) copyField(
 	return true
 }
 
-// setParameter sets the field whose value is part of the URL path, such as a queue's name. It
+// mergePathValue sets the field whose value is part of the URL path, such as a queue's name. It
 // returns an error if the query or the body gives that field a different value, with two
 // exceptions:
 //
 //   - The other value is empty. Generated clients send an empty value for such a field.
 //   - The body is a schedule that was read from the API, as its revision shows. Putting it under
 //     another name in the path copies the schedule.
-func (d *writeDecoder) setParameter() error {
+func (d *writeDecoder) mergePathValue() error {
 	field := d.route.parameter
-	stored, _ := d.request.Interface().(*pb.PutScheduleRequest)
-	if field == nil || !d.request.Has(field) || stored.GetRevision() != 0 {
-		return d.route.setParameter(d.request, d.parameter)
+	schedule, _ := d.request.Interface().(*pb.PutScheduleRequest)
+	copiesSchedule := schedule.GetRevision() != 0
+	if field == nil || !d.request.Has(field) || copiesSchedule {
+		return d.route.setParameter(d.request, d.pathValue)
 	}
 
 	inPath := d.request.New()
-	if err := d.route.setParameter(inPath, d.parameter); err != nil {
+	if err := d.route.setParameter(inPath, d.pathValue); err != nil {
 		return err
 	}
 	if !inPath.Get(field).Equal(d.request.Get(field)) {
 		return fmt.Errorf(
 			"%s is %q in the path, but has a different value in the query or the body: send it once",
-			field.Name(), message.Clip(d.parameter))
+			field.Name(), message.Clip(d.pathValue))
 	}
 	return nil
 }
