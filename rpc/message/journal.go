@@ -27,10 +27,10 @@ const (
 	JournalPage = task.MaxEntryValue + 4<<10
 )
 
-// keptValues explains why a finished task no longer has an entry's value. Either the queue did not
-// keep large values, or the size limit was reached. The text names both causes, because the queue's
-// setting may have changed since the task finished.
-const keptValues = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
+// whyValueNotKept explains why a finished task no longer has an entry's value. Either the queue did
+// not keep large values, or the size limit was reached. The text names both causes, because the
+// queue's setting may have changed since the task finished.
+const whyValueNotKept = "a task keeps large values only if its queue has --keep-step-values when it finishes, and up to 1 MiB in total"
 
 var entryKinds = [...]pb.JournalEntry_Kind{
 	task.EntryStep:       pb.JournalEntry_step,
@@ -123,7 +123,7 @@ func ViewEntry(entry *task.JournalEntry) *pb.JournalEntry {
 		out.ValueBytes = entry.ValueLen
 		out.ValueOmitted = entry.Omitted
 	case entry.Omitted:
-		out.Error = "the error text was not kept: " + keptValues
+		out.Error = "the error text was not kept: " + whyValueNotKept
 	default:
 		// The value of a failed entry is the error's text, followed by its detail.
 		textLen := max(len(entry.Value)-int(entry.DetailLen), 0)
@@ -152,7 +152,8 @@ func CheckEntryName(name string) error {
 	case name == "":
 		return fault.Invalid("name is required")
 	case hasControl(name):
-		return fault.Invalid("name %q has a control character, such as a newline: remove it", Clip(name))
+		return fault.Invalid("name %q has a control character, such as a newline: remove it",
+			Clip(name))
 	}
 	return CheckLength("", "name", name, task.MaxEntryName)
 }
@@ -200,35 +201,37 @@ func (l Limits) JournalWrite(in *pb.JournalWrite) (write task.JournalWrite, err 
 		return write, err
 	}
 
+	hasValue := len(write.Value) > 0
+	hasChild := in.GetChild() != nil
 	switch {
-	case len(write.Value) > 0 && write.Kind != task.EntryStep && write.Kind != task.EntryCheckpoint:
+	case hasValue && write.Kind != task.EntryStep && write.Kind != task.EntryCheckpoint:
 		return write, fault.Invalid("value applies only to a step or checkpoint")
-	case in.GetError() != "" && (write.Kind != task.EntryStep || len(write.Value) > 0):
+	case in.GetError() != "" && (write.Kind != task.EntryStep || hasValue):
 		return write, fault.Invalid("error applies only to a step without a value")
-	case (in.GetChild() != nil) != (write.Kind == task.EntryChild):
+	case hasChild != (write.Kind == task.EntryChild):
 		return write, fault.Invalid(
 			"child is required for the kind child, and not allowed for other kinds")
 	case in.GetError() != "":
 		write.Failed = true
 		write.Value = []byte(CutText(in.GetError(), MaxErrorText))
 	case write.Kind == task.EntryChild:
-		if write.Child, err = l.child(in.GetChild()); err != nil {
+		if write.Child, err = l.convertChild(in.GetChild()); err != nil {
 			return write, err
 		}
 	}
-	return write, stepRules(&write, in)
+	return write, convertStepRules(&write, in)
 }
 
-var reopens = [...]pb.JournalWrite_Reopen{
+var reopenModes = [...]pb.JournalWrite_Reopen{
 	task.ReopenNever:      pb.JournalWrite_never,
 	task.ReopenByRetry:    pb.JournalWrite_by_retry,
 	task.ReopenByOperator: pb.JournalWrite_by_operator,
 	task.ReopenAlways:     pb.JournalWrite_always,
 }
 
-// stepRules checks and converts the fields of a write that require at least the feature level
+// convertStepRules checks and converts the fields of a write that require at least the feature level
 // task.LevelStepRules. The fields are documented at task.JournalWrite.
-func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
+func convertStepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	write.Detail = in.GetErrorDetail()
 	write.Confirm = in.GetConfirm()
 	write.ConfirmsFailures = in.GetConfirmsFailures()
@@ -243,7 +246,7 @@ func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	write.DelayRequested = in.GetDelayRequested()
 	write.PlainSleep = isPlainSleep(write.Kind, write.Name, in.Backoff)
 	write.SaveNumber = in.GetSaveNumber()
-	reopen := slices.Index(reopens[:], in.GetReopen())
+	reopen := slices.Index(reopenModes[:], in.GetReopen())
 	write.Reopen = task.Reopen(max(reopen, 0))
 
 	switch {
@@ -274,8 +277,8 @@ func stepRules(write *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	return CheckLength("", "forget_prefix", write.ForgetPrefix, task.MaxEntryName)
 }
 
-// checkCombination checks that the fields which stepRules has converted suit the kind of the write
-// and each other. Some cases have two conditions, because two rules share one error message.
+// checkCombination checks that the fields which convertStepRules has converted suit the kind of the
+// write and each other. Some cases have two conditions, because two rules share one error message.
 func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 	isRace := write.Kind == task.EntryRace
 	hasCandidates := len(write.Candidates) > 0
@@ -283,11 +286,14 @@ func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 	stoppedWithoutInterrupt := write.Stopped && !write.Interrupt
 	runWithoutInterruptOrError := write.Run && !write.Interrupt && !write.Failed
 	attemptWithoutError := write.Attempt != 0 && !write.Failed
+	hasErrorOptions := len(write.Detail) > 0 || write.Reopen != task.ReopenNever
+	isEmptyStep := write.Kind == task.EntryStep && !write.Failed && len(write.Value) == 0
+	isSignal := write.Kind == task.EntrySignal
 
 	switch {
 	case write.Reopen == task.ReopenAlways && !write.Run:
 		return fault.Invalid("reopen always requires run")
-	case !write.Failed && (len(write.Detail) > 0 || write.Reopen != task.ReopenNever):
+	case hasErrorOptions && !write.Failed:
 		return fault.Invalid("error_detail and reopen apply only to a step with an error")
 	case len(write.Detail) > task.MaxErrorDetail:
 		return fault.OverLimit("error_detail", len(write.Detail), "bytes", task.MaxErrorDetail,
@@ -297,7 +303,7 @@ func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 		return fault.Invalid(
 			"candidates is required for the kind race; candidates and keep are not allowed for other kinds")
 
-	case write.Interrupt && (write.Kind != task.EntryStep || write.Failed || len(write.Value) > 0):
+	case write.Interrupt && !isEmptyStep:
 		return fault.Invalid("interrupt applies only to a step without a value or error")
 	case stoppedWithoutInterrupt || runWithoutInterruptOrError:
 		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
@@ -313,7 +319,7 @@ func checkCombination(write *task.JournalWrite, in *pb.JournalWrite) error {
 
 	case write.SaveNumber != 0 && write.Kind != task.EntryCheckpoint:
 		return fault.Invalid("save_number applies only to a checkpoint")
-	case write.Mailbox != "" && (write.Kind != task.EntrySignal || CheckEntryName(write.Mailbox) != nil):
+	case write.Mailbox != "" && (!isSignal || CheckEntryName(write.Mailbox) != nil):
 		return fault.Invalid(
 			"mailbox applies only to a signal, and has up to %d bytes without control characters",
 			task.MaxEntryName)
@@ -389,8 +395,8 @@ func (l Limits) Start(req *pb.SignalTaskRequest) (*task.NewTask, error) {
 	return out, nil
 }
 
-// child checks and converts the task that a write spawns.
-func (l Limits) child(in *pb.NewTask) (*task.NewTask, error) {
+// convertChild checks and converts the task that a write spawns.
+func (l Limits) convertChild(in *pb.NewTask) (*task.NewTask, error) {
 	out := new(task.NewTask)
 	if err := l.NewTask(out, in); err != nil {
 		return nil, fault.Invalid("child.%v", err)
@@ -419,7 +425,8 @@ func WriteSize(write *task.JournalWrite) int {
 		numberSize = 5  // the longest varint of an entry's 32-bit number
 	)
 
-	entryNumbers := len(write.Forget) + len(write.Cancel) + len(write.Confirm) + len(write.Candidates)
+	entryNumbers := len(write.Forget) + len(write.Cancel) +
+		len(write.Confirm) + len(write.Candidates)
 	size := fixedSize + numberSize*entryNumbers
 	size += len(write.Name) + len(write.Value) + len(write.Detail)
 	size += len(write.Mailbox) + len(write.ForgetPrefix)
@@ -461,7 +468,8 @@ func CompleteStep(req *pb.CompleteStepRequest) (cmd *task.CompleteStep, err erro
 	if err := CheckEntryName(cmd.Name); err != nil {
 		return nil, err
 	}
-	cmd.Result, err = bytesOrJSON("result", req.GetResult(), req.GetResultJson(), task.MaxEntryValue)
+	cmd.Result, err = bytesOrJSON("result", req.GetResult(), req.GetResultJson(),
+		task.MaxEntryValue)
 	return cmd, err
 }
 

@@ -29,7 +29,7 @@ func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewT
 		if e := &plan.Steps[i]; e.Omitted && e.Kind != task.EntryChild && e.State != task.EntryFailed {
 			return n, nil, fault.New(codes.FailedPrecondition, "value_not_kept",
 				"task %s is %s, and the history does not keep the value of %q (%d bytes): to run that step again, use "+
-					"'rowlock task retry %s --from-step %q'; %s", t.ID, t.State, e.Name, e.ValueLen, t.ID, e.Name, keptValues)
+					"'rowlock task retry %s --from-step %q'; %s", t.ID, t.State, e.Name, e.ValueLen, t.ID, e.Name, whyValueNotKept)
 		}
 	}
 	n.Steps, n.Inherits = plan.Steps, plan.Inherits

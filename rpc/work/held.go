@@ -22,7 +22,13 @@ import (
 //
 // A heartbeat has either the worker's whole list or only a digest of it. If the digest differs from
 // the state machine's, the acknowledgement asks for the list. In this file, held is the worker's
-// list and ours is the state machine's.
+// list and ours is the state machine's. For example:
+//
+//	ours   A  B  C        A is missing
+//	held      B  C  D     D is foreign
+//
+// If A is still missing from a list after UnlistedFor, its lease is ended. If the worker lists A
+// while that is in progress, A is revoked like a foreign lease.
 
 // UnlistedFor is how long a lease must be missing from a worker's lists before it is considered
 // undelivered.
@@ -35,8 +41,8 @@ type lease struct {
 	started bool
 }
 
-// heldLeases validates and converts a worker's list of leases.
-func heldLeases(list []*pb.HeldLease) ([]lease, error) {
+// parseHeldLeases validates and converts a worker's list of leases.
+func parseHeldLeases(list []*pb.HeldLease) ([]lease, error) {
 	if len(list) > message.MaxHeld {
 		return nil, fault.OverLimit("held", len(list), "leases", message.MaxHeld,
 			"list only the leases of this session")
@@ -54,9 +60,9 @@ func heldLeases(list []*pb.HeldLease) ([]lease, error) {
 	return out, nil
 }
 
-// compare returns the leases that only the state machine has (missing) and those that only the
+// compareLeases returns the leases that only the state machine has (missing) and those that only the
 // worker lists (foreign).
-func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, foreign []lease) {
+func compareLeases(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, foreign []lease) {
 	listed := make(map[uint64]task.ID, len(held))
 	for _, h := range held {
 		listed[h.token] = h.id
@@ -85,35 +91,35 @@ type unlisted struct {
 	// mu guards the fields below, because a worker may send several lists concurrently.
 	mu sync.Mutex
 
-	// checked is when expireAfter last examined the leases.
-	checked time.Time
+	// checkedAt is when expireAfter last examined the leases.
+	checkedAt time.Time
 
-	// since has, by token, the time at which each lease was first found missing.
-	since map[uint64]time.Time
+	// missingSince has, by token, the time at which each lease was first found missing.
+	missingSince map[uint64]time.Time
 
-	// released has the tokens of the leases that were missing for too long and are being ended. A
+	// releasing has the tokens of the leases that were missing for too long and are being ended. A
 	// token stays until the state machine no longer has its lease.
-	released map[uint64]struct{}
+	releasing map[uint64]struct{}
 }
 
-// overdue returns the listed leases that are already being released. The worker received them too
-// late and must not start them.
-func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
+// receivedTooLate returns the listed leases that are already being released. The worker received
+// them too late and must not start them.
+func (u *unlisted) receivedTooLate(ours []task.LeaseRef, held []lease) (late []lease) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	if len(u.released) == 0 {
+	if len(u.releasing) == 0 {
 		return nil
 	}
 
 	// Forget the releases that have been applied.
 	releasing := map[uint64]struct{}{}
 	for _, l := range ours {
-		if _, ok := u.released[l.Token]; ok {
+		if _, ok := u.releasing[l.Token]; ok {
 			releasing[l.Token] = struct{}{}
 		}
 	}
-	u.released = releasing
+	u.releasing = releasing
 
 	for _, h := range held {
 		if _, ok := releasing[h.token]; ok {
@@ -138,37 +144,37 @@ func (u *unlisted) expireAfter(
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	u.checked = now
+	u.checkedAt = now
 	since := make(map[uint64]time.Time, len(missing))
 	for _, ref := range missing {
-		first, known := u.since[ref.Token]
+		first, known := u.missingSince[ref.Token]
 		if !known || first.After(now) { // a configured clock may be set back
 			first = now
 		}
 		if now.Sub(first) >= limit {
 			lost = append(lost, ref)
-			if u.released == nil {
-				u.released = map[uint64]struct{}{}
+			if u.releasing == nil {
+				u.releasing = map[uint64]struct{}{}
 			}
-			u.released[ref.Token] = struct{}{}
+			u.releasing[ref.Token] = struct{}{}
 			continue
 		}
 		since[ref.Token] = first
 	}
 
-	u.since = since
+	u.missingSince = since
 	return lost
 }
 
-// resend filters leased tasks that are about to be sent to the worker again. It returns a copy
+// prepareResend filters leased tasks that are about to be sent to the worker again. It returns a copy
 // without those that are being released. For the others it forgets how long they have been missing,
 // because the worker cannot list them before they arrive.
-func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
+func (u *unlisted) prepareResend(tasks []task.Leased) (kept []task.Leased) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i := range tasks {
-		if _, releasing := u.released[tasks[i].Token]; !releasing {
-			delete(u.since, tasks[i].Token)
+		if _, releasing := u.releasing[tasks[i].Token]; !releasing {
+			delete(u.missingSince, tasks[i].Token)
 			kept = append(kept, tasks[i])
 		}
 	}
@@ -215,20 +221,21 @@ func (s *Service) reconcile(
 		return nil, task.UnknownSession
 	}
 
-	missing, foreign := compare(ours, held)
+	missing, foreign := compareLeases(ours, held)
 	s.markStarted(session, held, foreign)
-	foreign = append(foreign, unlisted.overdue(ours, held)...)
-	s.lose(session, unlisted.expire(missing, s.now()))
+	foreign = append(foreign, unlisted.receivedTooLate(ours, held)...)
+	s.endUnlistedLeases(session, unlisted.expire(missing, s.now()))
 	return foreign, nil
 }
 
-// lose ends leases that their worker does not list. The worker may have run the tasks and dropped
-// their outcomes, so each lease normally counts towards its task's limit of lost leases.
+// endUnlistedLeases ends leases that their worker does not list. The worker may have run the tasks
+// and dropped their outcomes, so each lease normally counts towards its task's limit of lost
+// leases.
 //
 // During a partition, however, a task can pass from one unreachable worker to the next through no
 // fault of its own. lossLedger recognizes such leases as excused, and they are released without
 // being counted.
-func (s *Service) lose(session uint64, leases []task.LeaseRef) {
+func (s *Service) endUnlistedLeases(session uint64, leases []task.LeaseRef) {
 	if len(leases) == 0 {
 		return
 	}
@@ -241,8 +248,8 @@ func (s *Service) lose(session uint64, leases []task.LeaseRef) {
 	s.dispatch.release(session, excused, task.RevokedUnlisted)
 }
 
-// beat handles a heartbeat and queues its acknowledgement.
-func (w *workStream) beat(ctx context.Context, beat *pb.Beat) error {
+// handleBeat handles a heartbeat and queues its acknowledgement.
+func (w *workStream) handleBeat(ctx context.Context, beat *pb.Beat) error {
 	service := w.svc
 	if err := service.node.Sessions().Renew(w.session); err != nil {
 		return service.renewalError(err)
@@ -261,7 +268,7 @@ func (w *workStream) beat(ctx context.Context, beat *pb.Beat) error {
 
 	ack := &pb.BeatAck{Sequence: beat.GetSequence()}
 	if beat.GetHasList() {
-		held, err := heldLeases(beat.GetHeld())
+		held, err := parseHeldLeases(beat.GetHeld())
 		if err != nil {
 			return err
 		}
@@ -297,9 +304,9 @@ func (s *Service) renewalError(err error) error {
 	return err
 }
 
-// stopping returns the session's leases whose attempts have been asked to stop, and those that are
+// leasesToStop returns the session's leases whose attempts have been asked to stop, and those that are
 // being cancelled gracefully.
-func (s *Service) stopping(session uint64) (stopping, cancelling []task.LeaseRef) {
+func (s *Service) leasesToStop(session uint64) (stopping, cancelling []task.LeaseRef) {
 	s.node.Machine(func(m *task.Machine) {
 		stopping = m.Stopping(session)
 		cancelling = m.Cancelling(session)

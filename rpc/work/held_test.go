@@ -12,18 +12,18 @@ import (
 func TestLeaseListedTooLateIsRevoked(t *testing.T) {
 	u, now := &unlisted{}, time.Now()
 	ours, held := []task.LeaseRef{{ID: 1, Token: 7}, {ID: 2, Token: 8}}, []lease{{id: 1, token: 7}, {id: 2, token: 8}}
-	if lost := u.expire(ours[:1], now); len(lost) != 0 || len(u.overdue(ours, held)) != 0 {
+	if lost := u.expire(ours[:1], now); len(lost) != 0 || len(u.receivedTooLate(ours, held)) != 0 {
 		t.Errorf("released at once: %v", lost)
 	}
 	if lost := u.expire(ours[:1], now.Add(UnlistedFor)); len(lost) != 1 {
 		t.Errorf("to be released are %v, want one", lost)
 	}
 	for range 2 {
-		if late := u.overdue(ours, held); len(late) != 1 || late[0].token != 7 {
+		if late := u.receivedTooLate(ours, held); len(late) != 1 || late[0].token != 7 {
 			t.Errorf("listed too late are %v, want lease 7", late)
 		}
 	}
-	if late := u.overdue(ours[1:], held); len(late) != 0 || len(u.released) != 0 {
+	if late := u.receivedTooLate(ours[1:], held); len(late) != 0 || len(u.releasing) != 0 {
 		t.Errorf("once it has been released, it is remembered: %v", late)
 	}
 }

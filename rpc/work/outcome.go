@@ -18,7 +18,7 @@ import (
 // (convertOutcomes), or one at a time in Complete, Fail, Snooze, Release and Suspend.
 //
 // A worker may send an outcome again if it got no acknowledgement. The state machine rejects the
-// duplicate, because the lease has ended. Service.recorded then compares the outcome with the
+// duplicate, because the lease has ended. Service.checkDuplicate then compares the outcome with the
 // stored task, and if they agree, the worker is told that the outcome was accepted.
 //
 // A cluster may use only the features of its feature level, which all members support. Below the
@@ -60,25 +60,25 @@ func (s *Service) convertOutcome(in *pb.Outcome) (out task.Outcome, err error) {
 	case *pb.Outcome_Completed, *pb.Outcome_CompletedJson:
 		out.Kind = task.OutcomeComplete
 		out.MissedSteps = message.MissedSteps(in.GetMissedSteps(), s.featureLevel)
-		out.Data, err = s.result(in.GetCompleted(), in.GetCompletedJson())
+		out.Data, err = s.convertResult(in.GetCompleted(), in.GetCompletedJson())
 		return out, err
 	case *pb.Outcome_Crashed:
-		err = failed(&out, &pb.Failure{Message: result.Crashed})
+		err = convertFailure(&out, &pb.Failure{Message: result.Crashed})
 		if s.featureLevel() >= task.LevelCrashOutcome {
 			out.Kind = task.OutcomeCrash
 		}
 		return out, err
 	case *pb.Outcome_Failed:
-		return out, failed(&out, result.Failed)
+		return out, convertFailure(&out, result.Failed)
 	case *pb.Outcome_SnoozedSeconds:
 		out.Kind = task.OutcomeSnooze
-		out.Data = s.unreached(in.GetUnreached())
-		out.Hold = s.keyHold(in.GetHoldKey())
+		out.Data = s.convertUnreached(in.GetUnreached())
+		out.Hold = s.convertKeyHold(in.GetHoldKey())
 		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", result.SnoozedSeconds)
 		return out, err
 	case *pb.Outcome_Suspended:
 		out.MissedSteps = message.MissedSteps(in.GetMissedSteps(), s.featureLevel)
-		return out, s.suspension(&out, result.Suspended)
+		return out, s.convertSuspension(&out, result.Suspended)
 	case *pb.Outcome_Released:
 		out.Kind = s.releaseKind(in.GetUnstarted())
 		return out, nil
@@ -87,12 +87,12 @@ func (s *Service) convertOutcome(in *pb.Outcome) (out task.Outcome, err error) {
 		"outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
 }
 
-// result checks a task's result and returns its bytes.
+// convertResult checks a task's result and returns its bytes.
 //
 // The outcomes of a list are proposed together. If the proposer refused the command because one
 // result is too large for the feature level, the other outcomes would fail too. Such a result is
-// therefore refused here. suspension checks the feature level for the same reason.
-func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
+// therefore refused here. convertSuspension checks the feature level for the same reason.
+func (s *Service) convertResult(data []byte, value *structpb.Value) ([]byte, error) {
 	data, err := s.limits.Result(data, value)
 	if len(data) > message.MaxTaskBytes && s.featureLevel() < raftfsm.LevelLargeEntries {
 		return nil, fault.OverLimit("result", len(data), "bytes", message.MaxTaskBytes,
@@ -101,8 +101,8 @@ func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
 	return data, err
 }
 
-// suspension checks and converts the outcome of an attempt that waits for journal entries.
-func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
+// convertSuspension checks and converts the outcome of an attempt that waits for journal entries.
+func (s *Service) convertSuspension(out *task.Outcome, in *pb.Suspension) error {
 	if s.featureLevel() < task.LevelSteps {
 		return fault.Invalid("suspended requires feature level %d: finish upgrading all members",
 			task.LevelSteps)
@@ -113,8 +113,8 @@ func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
 	return message.Suspension(out, in)
 }
 
-// failed converts the outcome of an attempt that failed.
-func failed(out *task.Outcome, failure *pb.Failure) (err error) {
+// convertFailure converts the outcome of an attempt that failed.
+func convertFailure(out *task.Outcome, failure *pb.Failure) (err error) {
 	out.Kind = task.OutcomeFail
 	if failure.GetPermanent() {
 		out.Kind = task.OutcomeFailPermanent
@@ -132,7 +132,7 @@ func (w *workStream) resolveOutcomes(batch *batch) {
 		outcome := &batch.unresolved[i]
 
 		ctx := permit.With(context.Background(), w.permit)
-		if _, err := w.svc.recorded(ctx, outcome); err != nil {
+		if _, err := w.svc.checkDuplicate(ctx, outcome); err != nil {
 			refusal := &pb.Refusal{Token: outcome.Token, Status: fault.Part(err)}
 			batch.refused = append(batch.refused, refusal)
 			continue
@@ -143,10 +143,10 @@ func (w *workStream) resolveOutcomes(batch *batch) {
 	batch.unresolved = batch.unresolved[:0]
 }
 
-// recorded returns the task's state if the outcome duplicates its recorded one, and otherwise the
-// reason for rejecting the outcome. A stale read is sufficient, because this member has applied the
-// command that found the lease missing.
-func (s *Service) recorded(
+// checkDuplicate returns the task's state if the outcome duplicates its recorded one, and otherwise
+// the reason for rejecting the outcome. A stale read is sufficient, because this member has applied
+// the command that found the lease missing.
+func (s *Service) checkDuplicate(
 	ctx context.Context,
 	outcome *task.Outcome,
 ) (state task.State, err error) {
@@ -157,7 +157,7 @@ func (s *Service) recorded(
 			return err
 		case !ok || !permit.From(ctx).CoversLease(&stored):
 			return &fault.Task{ID: outcome.ID, Code: task.NotLive}
-		case !repeats(&stored, outcome):
+		case !isDuplicate(&stored, outcome):
 			return &fault.Task{ID: outcome.ID, Code: task.StaleToken, State: stored.State}
 		}
 		state = stored.State
@@ -166,8 +166,8 @@ func (s *Service) recorded(
 	return state, err
 }
 
-// repeats reports whether the outcome is the one that ended the task's last lease.
-func repeats(stored *task.Task, outcome *task.Outcome) bool {
+// isDuplicate reports whether the outcome is the one that ended the task's last lease.
+func isDuplicate(stored *task.Task, outcome *task.Outcome) bool {
 	// OutcomeUnstarted undoes the lease, which gives the task its previous token back. A duplicate
 	// therefore has a higher token than the task.
 	if outcome.Kind == task.OutcomeUnstarted && stored.Token < outcome.Token {
@@ -184,7 +184,8 @@ func repeats(stored *task.Task, outcome *task.Outcome) bool {
 		// cancelled, with the cancellation's own reason.
 		if stored.State == task.Cancelled {
 			cancellation := &stored.Cancellation
-			return cancellation.Delivered != 0 && stored.Reason == cancellation.Reason
+			handlerWasTold := cancellation.Delivered != 0
+			return handlerWasTold && stored.Reason == cancellation.Reason
 		}
 		return stored.State == task.Completed
 
@@ -228,11 +229,11 @@ func (s *Service) Complete(
 
 	outcome.Kind = task.OutcomeComplete
 	outcome.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
-	if outcome.Data, err = s.result(req.GetResult(), req.GetResultJson()); err != nil {
+	if outcome.Data, err = s.convertResult(req.GetResult(), req.GetResultJson()); err != nil {
 		return nil, err
 	}
 
-	_, err = s.finish(ctx, outcome)
+	_, err = s.proposeOutcome(ctx, outcome)
 	return &pb.CompleteResponse{}, err
 }
 
@@ -243,29 +244,29 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 		return nil, err
 	}
 
-	if err := failed(&outcome, req.GetFailure()); err != nil {
+	if err := convertFailure(&outcome, req.GetFailure()); err != nil {
 		return nil, err
 	}
 	outcome.UsedSteps = req.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
 
-	state, err := s.finish(ctx, outcome)
+	state, err := s.proposeOutcome(ctx, outcome)
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
-// unreached returns the Outcome.Data of a snooze for which the worker did not call the handler: the
-// worker's reason for that. It returns nil if there is no reason or the feature level is too low to
-// record one.
-func (s *Service) unreached(reason string) []byte {
+// convertUnreached returns the Outcome.Data of a snooze for which the worker did not call the
+// handler: the worker's reason for that. It returns nil if there is no reason or the feature level
+// is too low to record one.
+func (s *Service) convertUnreached(reason string) []byte {
 	if reason == "" || s.featureLevel() < task.LevelUnreached {
 		return nil
 	}
 	return []byte(message.Clip(reason))
 }
 
-// keyHold converts a snooze's request to hold the task's fair key, which keeps the tasks with that
-// key from starting. It returns nil if there is no such request or the feature level is too low to
-// record it.
-func (s *Service) keyHold(in *pb.KeyHold) *task.KeyHold {
+// convertKeyHold converts a snooze's request to hold the task's fair key, which keeps the tasks
+// with that key from starting. It returns nil if there is no such request or the feature level is
+// too low to record it.
+func (s *Service) convertKeyHold(in *pb.KeyHold) *task.KeyHold {
 	if in == nil || s.featureLevel() < task.LevelHolds {
 		return nil
 	}
@@ -283,14 +284,14 @@ func (s *Service) Snooze(
 	}
 
 	outcome.Kind = task.OutcomeSnooze
-	outcome.Data = s.unreached(req.GetUnreached())
-	outcome.Hold = s.keyHold(req.GetHoldKey())
+	outcome.Data = s.convertUnreached(req.GetUnreached())
+	outcome.Hold = s.convertKeyHold(req.GetHoldKey())
 	outcome.Delay, err = message.Microseconds("", "delay_seconds", req.GetDelaySeconds())
 	if err != nil {
 		return nil, err
 	}
 
-	_, err = s.finish(ctx, outcome)
+	_, err = s.proposeOutcome(ctx, outcome)
 	return &pb.SnoozeResponse{}, err
 }
 
@@ -314,7 +315,7 @@ func (s *Service) Release(
 		return nil, err
 	}
 	outcome.Kind = s.releaseKind(req.GetUnstarted())
-	_, err = s.finish(ctx, outcome)
+	_, err = s.proposeOutcome(ctx, outcome)
 	return &pb.ReleaseResponse{}, err
 }
 
@@ -328,12 +329,12 @@ func (s *Service) Suspend(
 		return nil, err
 	}
 
-	if err := s.suspension(&outcome, req.GetSuspension()); err != nil {
+	if err := s.convertSuspension(&outcome, req.GetSuspension()); err != nil {
 		return nil, err
 	}
 	outcome.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
 
-	state, err := s.finish(ctx, outcome)
+	state, err := s.proposeOutcome(ctx, outcome)
 	return &pb.SuspendResponse{State: message.States[state]}, err
 }
 
@@ -350,8 +351,8 @@ func unaryOutcome(id string, token uint64) (outcome task.Outcome, err error) {
 	return outcome, nil
 }
 
-// finish records one outcome and returns the task's state after it.
-func (s *Service) finish(ctx context.Context, outcome task.Outcome) (task.State, error) {
+// proposeOutcome records one outcome and returns the task's state after it.
+func (s *Service) proposeOutcome(ctx context.Context, outcome task.Outcome) (task.State, error) {
 	// The holder is the session that has the lease, or 0. Look it up first, because the outcome ends
 	// the lease.
 	holder := s.HolderOf(task.LeaseRef{ID: outcome.ID, Token: outcome.Token})
@@ -380,7 +381,7 @@ func (s *Service) stateAfter(
 	case task.OK:
 		return item.State, nil
 	case task.NotLive, task.StaleToken:
-		return s.recorded(ctx, outcome)
+		return s.checkDuplicate(ctx, outcome)
 	default:
 		return task.None, &fault.Task{ID: outcome.ID, Code: item.Code, State: item.State}
 	}

@@ -66,7 +66,7 @@ func (s *Service) renewPollingSession(ctx context.Context, id uint64) (task.Sess
 	if u.withoutList(now, ttl) {
 		var ours []task.LeaseRef
 		s.node.Machine(func(m *task.Machine) { ours = m.SessionLeases(id) })
-		s.lose(id, u.expireAfter(ours, now, unconfirmedTTLs*ttl))
+		s.endUnlistedLeases(id, u.expireAfter(ours, now, unconfirmedTTLs*ttl))
 	}
 	return found, nil
 }
@@ -75,10 +75,10 @@ func (s *Service) renewPollingSession(ctx context.Context, id uint64) (task.Sess
 func (u *unlisted) withoutList(now time.Time, ttl time.Duration) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.checked.IsZero() || u.checked.After(now) {
-		u.checked = now
+	if u.checkedAt.IsZero() || u.checkedAt.After(now) {
+		u.checkedAt = now
 	}
-	return now.Sub(u.checked) >= ttl
+	return now.Sub(u.checkedAt) >= ttl
 }
 
 // fromHost reports whether a request comes from the process that embeds this server.

@@ -53,7 +53,7 @@ func (s *Service) replayable(ctx context.Context, session uint64, previous []tas
 		return nil, nil
 	}
 	// This comes first, because unlisted forgets a release once it is applied.
-	tasks := s.unlistedOf(session).resend(previous)
+	tasks := s.unlistedOf(session).prepareResend(previous)
 	// A deposed leader does not know which leases its successor has released, so confirm the leadership.
 	if err := s.node.Read(ctx, false, func(*raftfsm.View) error { return nil }); err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func TestResendSkipsPendingReleasesAndRestartsTheClock(t *testing.T) {
 	now, refs := time.Now(), []task.LeaseRef{{ID: 1, Token: 1}, {ID: 2, Token: 2}}
 	u.expire(refs[:1], now)
 	u.expire(refs, now.Add(UnlistedFor))
-	if kept := u.resend([]task.Leased{{ID: 1, Token: 1}, {ID: 2, Token: 2}}); len(kept) != 1 || kept[0].Token != 2 {
+	if kept := u.prepareResend([]task.Leased{{ID: 1, Token: 1}, {ID: 2, Token: 2}}); len(kept) != 1 || kept[0].Token != 2 {
 		t.Errorf("resent %v", kept)
 	}
 	if lost := u.expire(refs[1:], now.Add(2*UnlistedFor)); len(lost) != 0 {

@@ -150,7 +150,7 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	if err := checkSession(req.GetSessionId()); err != nil {
 		return nil, err
 	}
-	held, err := heldLeases(req.GetHeld())
+	held, err := parseHeldLeases(req.GetHeld())
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	}
 	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTLOf(&session).Seconds()}
 	s.node.Machine(func(m *task.Machine) { out.Draining = m.SessionDrains(req.GetSessionId()) })
-	stopping, cancelling := s.stopping(req.GetSessionId())
+	stopping, cancelling := s.leasesToStop(req.GetSessionId())
 	for _, l := range stopping {
 		out.Stopping = append(out.Stopping, stopRequest(l))
 	}

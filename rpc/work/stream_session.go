@@ -43,7 +43,7 @@ func (s *Service) attach(ctx context.Context, hello *pb.Hello) (*workStream, err
 	if err := permit.From(ctx).Commands(ctx, open); err != nil {
 		return nil, err
 	}
-	held, err := heldLeases(hello.GetHeld())
+	held, err := parseHeldLeases(hello.GetHeld())
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (s *Service) reconcileResumed(ctx context.Context, w *workStream, held []le
 	}
 
 	// Only the state machine has the missing leases, and only the worker has the foreign ones.
-	missing, foreign := compare(ours, held)
+	missing, foreign := compareLeases(ours, held)
 	s.dispatch.release(w.session, missing, task.NotRevoked)
 	w.sendRevocations(s.revocations(ctx, w.session, foreign))
 	s.dispatch.setHeld(w.requester, len(ours)-len(missing))

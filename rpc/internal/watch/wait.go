@@ -24,9 +24,9 @@ import (
 // its team, which is the set of clients whose tokens can change the same queues.
 
 const (
-	// defaultWait and maxWait are the default and maximum timeouts of WaitTask.
-	defaultWait = 30 * time.Second
-	maxWait     = 60 // seconds
+	// defaultWait and maxWaitSeconds are the default and maximum timeouts of WaitTask.
+	defaultWait    = 30 * time.Second
+	maxWaitSeconds = 60 // seconds
 )
 
 // WaitTask returns when the task has ended, has left the given state or has saved the given
@@ -59,7 +59,8 @@ func (s *Service) WaitTask(
 
 	ctx, end := s.Within(ctx)
 	defer end()
-	resp, err := s.wait(ctx, &awaited{WaitTaskRequest: req, id: id, leaves: leaves}, wait)
+	target := &waitTarget{WaitTaskRequest: req, id: id, stateToLeave: leaves}
+	resp, err := s.waitForTarget(ctx, target, wait)
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -71,8 +72,8 @@ func WaitDuration(seconds float64) (time.Duration, error) {
 	switch {
 	case seconds == 0:
 		return defaultWait, nil
-	case math.IsNaN(seconds) || seconds < 0 || seconds > maxWait:
-		return 0, fault.Invalid("wait_seconds must be 0 to %d", maxWait)
+	case math.IsNaN(seconds) || seconds < 0 || seconds > maxWaitSeconds:
+		return 0, fault.Invalid("wait_seconds must be 0 to %d", maxWaitSeconds)
 	}
 	return time.Duration(seconds * float64(time.Second)), nil
 }
@@ -185,16 +186,16 @@ func (s *Service) checkCheckpoint(req *pb.WaitTaskRequest) error {
 	return nil
 }
 
-// awaited is what a valid request waits for.
-type awaited struct {
+// waitTarget is what a valid request waits for.
+type waitTarget struct {
 	*pb.WaitTaskRequest
-	id     task.ID
-	leaves task.State // the state that the task must leave, or None
+	id           task.ID
+	stateToLeave task.State // the state that the task must leave, or None
 }
 
-// wait implements WaitTask.
-func (s *Service) wait(
-	ctx context.Context, target *awaited, timeout time.Duration,
+// waitForTarget implements WaitTask.
+func (s *Service) waitForTarget(
+	ctx context.Context, target *waitTarget, timeout time.Duration,
 ) (*pb.WaitTaskResponse, error) {
 	team := access.From(ctx).Team()
 	admitted := s.waiters.Take(team, 1)
@@ -208,7 +209,7 @@ func (s *Service) wait(
 		// The first read must be linearizable, so that it reflects every earlier write. Later reads
 		// may use the local state, because they follow events that this member has already applied.
 		stale := !why.first
-		resp, err = s.read(ctx, target, stale, why.matched)
+		resp, err = s.readResponse(ctx, target, stale, why.matched)
 		done = err != nil || resp.GetDone()
 		return done, nil, err
 	}
@@ -216,7 +217,7 @@ func (s *Service) wait(
 		IDs:         map[task.ID]struct{}{target.id: {}},
 		Checkpoints: target.GetCheckpoint() != "",
 	}
-	if err := s.waitUntil(ctx, filter, target.wants, timeout, check); err != nil {
+	if err := s.waitUntil(ctx, filter, target.mayEndWait, timeout, check); err != nil {
 		return nil, err
 	}
 	return resp, nil
@@ -225,9 +226,12 @@ func (s *Service) wait(
 // refuseWait handles a request that exceeds the limit on waiting requests. If the request names a
 // checkpoint and its condition is already met, refuseWait returns the result, so that clients can
 // still poll.
-func (s *Service) refuseWait(ctx context.Context, target *awaited) (*pb.WaitTaskResponse, error) {
+func (s *Service) refuseWait(
+	ctx context.Context,
+	target *waitTarget,
+) (*pb.WaitTaskResponse, error) {
 	if target.GetCheckpoint() != "" {
-		resp, err := s.read(ctx, target, false /* stale */, false /* left */)
+		resp, err := s.readResponse(ctx, target, false /* stale */, false /* left */)
 		if err != nil || resp.GetDone() {
 			return resp, err
 		}
@@ -235,11 +239,11 @@ func (s *Service) refuseWait(ctx context.Context, target *awaited) (*pb.WaitTask
 	return nil, fault.ErrWaiters
 }
 
-// read returns the response for the task's current state. left is set if an event has shown that
-// the task left the state target.leaves. The wait is then done, even if the task has returned to
-// that state since.
-func (s *Service) read(
-	ctx context.Context, target *awaited, stale, left bool,
+// readResponse returns the response for the task's current state. left is set if an event has shown
+// that the task left the state target.stateToLeave. The wait is then done, even if the task has
+// returned to that state since.
+func (s *Service) readResponse(
+	ctx context.Context, target *waitTarget, stale, left bool,
 ) (*pb.WaitTaskResponse, error) {
 	current, position, err := node.ReadTask(ctx, s.node, target.id, stale)
 	if err != nil {
@@ -248,11 +252,11 @@ func (s *Service) read(
 
 	resp := &pb.WaitTaskResponse{
 		Task:     message.ViewTask(&current, target.GetOmitPayload()),
-		Done:     ended(current.State),
+		Done:     hasEnded(current.State),
 		Position: position.String(),
 	}
-	if target.leaves != task.None {
-		resp.Done = left || current.State != target.leaves
+	if target.stateToLeave != task.None {
+		resp.Done = left || current.State != target.stateToLeave
 	}
 	if target.GetCheckpoint() == "" {
 		return resp, nil
@@ -274,13 +278,13 @@ func (s *Service) read(
 	return resp, nil
 }
 
-// wants reports whether an event may end the wait.
-func (a *awaited) wants(event *task.Event) bool {
-	if a.leaves != task.None {
-		return event.From == a.leaves && event.To != a.leaves
+// mayEndWait reports whether an event may end the wait.
+func (a *waitTarget) mayEndWait(event *task.Event) bool {
+	if a.stateToLeave != task.None {
+		return event.From == a.stateToLeave && event.To != a.stateToLeave
 	}
-	return event.Kind == task.EventCheckpoint || event.To == task.None || ended(event.To)
+	return event.Kind == task.EventCheckpoint || event.To == task.None || hasEnded(event.To)
 }
 
-// ended reports whether s is a state that a task leaves only through manual action, if at all.
-func ended(s task.State) bool { return s.Finished() || s == task.DeadLetter }
+// hasEnded reports whether s is a state that a task leaves only through manual action, if at all.
+func hasEnded(s task.State) bool { return s.Finished() || s == task.DeadLetter }
