@@ -50,12 +50,12 @@ func (c *ArchiveConfig) withDefaults() (*ArchiveConfig, error) {
 	if d.Admit == nil {
 		d.Admit = func(context.Context, string, bool) error { return nil }
 	}
-	set(&d.Every, 5*time.Second)
-	set(&d.Bytes, 4<<20)
-	set(&d.NoteEvery, time.Minute)
-	set(&d.RecheckEvery, time.Hour)
-	set(&d.Timeout, time.Minute)
-	set(&d.FullTimeout, 6*time.Hour)
+	setDefault(&d.Every, 5*time.Second)
+	setDefault(&d.Bytes, 4<<20)
+	setDefault(&d.NoteEvery, time.Minute)
+	setDefault(&d.RecheckEvery, time.Hour)
+	setDefault(&d.Timeout, time.Minute)
+	setDefault(&d.FullTimeout, 6*time.Hour)
 	switch {
 	case d.Bucket == nil:
 		return nil, errors.New("raft: an archive bucket is required")

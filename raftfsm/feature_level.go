@@ -19,8 +19,8 @@ import (
 // may use. During an upgrade, members run different versions, and an older version could not apply
 // a newer command. The level therefore rises only when every member supports the new level.
 
-// levelEvery is how often the leader checks whether the feature level can be raised.
-const levelEvery = 500 * time.Millisecond
+// levelCheckInterval is how often the leader checks whether the feature level can be raised.
+const levelCheckInterval = 500 * time.Millisecond
 
 // allowedLevel returns the highest feature level to which this member lets the cluster rise.
 func (c *Config) allowedLevel() uint32 {
@@ -32,7 +32,12 @@ func (c *Config) allowedLevel() uint32 {
 // raise, because it may return with its old version.
 //
 // It maintains the invariant that every member, including one that is joining, supports the
-// cluster's level.
+// cluster's level. For example, in a cluster at level 8:
+//
+//	levels that the members report   outcome
+//	10, 10, 8                        the level stays at 8
+//	10, 10, no response              the level stays at 8
+//	10, 10, 9                        9 is proposed, and a server with only 8 cannot join
 type leveler struct {
 	self        raft.ServerID
 	supported   uint32               // highest level that this member supports and allows
@@ -40,7 +45,7 @@ type leveler struct {
 	servers     func() []raft.Server // returns all members, including standbys
 	peerMonitor *peerMonitor
 	submit      func(commands []task.Command, urgent bool, done func([]task.Result, error))
-	rose        func(from, to uint32) // called after raise has succeeded
+	onRaised    func(from, to uint32) // called after raise has succeeded
 	logger      *slog.Logger
 
 	// deciding is held while a level is proposed and while a member is added. Otherwise, a member
@@ -52,11 +57,11 @@ type leveler struct {
 // run raises the level when possible, until ctx is done or the level is the highest that this
 // member allows.
 func (l *leveler) run(ctx context.Context) {
-	tick := time.NewTicker(levelEvery)
+	tick := time.NewTicker(levelCheckInterval)
 	defer tick.Stop()
 
 	for l.level() < l.supported {
-		if l.common() > l.highest() {
+		if l.commonLevel() > l.requiredLevel() {
 			l.peerMonitor.refresh(ctx, l.servers()) // do not decide on a status that is seconds old
 			l.raise()
 		}
@@ -69,16 +74,16 @@ func (l *leveler) run(ctx context.Context) {
 	}
 }
 
-// decide calls propose with the level that all members support, if it is higher than current. No
-// member can join meanwhile.
-func (l *leveler) decide(current func() uint32, propose func(to uint32)) {
+// decideRaise calls propose with the level that all members support, if it is higher than current.
+// No member can join meanwhile.
+func (l *leveler) decideRaise(current func() uint32, propose func(to uint32)) {
 	// If a member is being added or a restore is running, a later attempt decides.
 	if !l.deciding.TryLock() {
 		return
 	}
 	defer l.deciding.Unlock()
 
-	to := l.common()
+	to := l.commonLevel()
 	if to > current() {
 		propose(to)
 	}
@@ -86,7 +91,7 @@ func (l *leveler) decide(current func() uint32, propose func(to uint32)) {
 
 // raise proposes a higher level if it can, and does not wait for the result.
 func (l *leveler) raise() {
-	l.decide(l.highest, func(to uint32) {
+	l.decideRaise(l.requiredLevel, func(to uint32) {
 		from := l.level()
 		l.proposed.Store(to)
 
@@ -95,7 +100,7 @@ func (l *leveler) raise() {
 			l.proposed.Store(0)
 			if err == nil && results[0].Code == task.OK {
 				l.logRaised(to)
-				l.rose(from, to)
+				l.onRaised(from, to)
 			}
 		})
 	})
@@ -104,7 +109,7 @@ func (l *leveler) raise() {
 // raiseWith is like raise, for a new leader that does not accept requests yet and so cannot use
 // submit. propose must return only when the command has been applied.
 func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
-	l.decide(l.level, func(to uint32) {
+	l.decideRaise(l.level, func(to uint32) {
 		err = propose(&task.RaiseFeatureLevel{Level: to})
 		if err == nil {
 			l.logRaised(to)
@@ -131,7 +136,7 @@ func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 
 	for {
 		l.peerMonitor.refresh(ctx, l.servers())
-		if l.common() > 0 {
+		if l.commonLevel() > 0 {
 			return
 		}
 		if !sleep(ctx, readyPoll) {
@@ -140,9 +145,9 @@ func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// common returns the highest level that all members support, or 0 if any member has not responded
-// recently.
-func (l *leveler) common() uint32 {
+// commonLevel returns the highest level that all members support, or 0 if any member has not
+// responded recently.
+func (l *leveler) commonLevel() uint32 {
 	level := l.supported
 	for _, server := range l.servers() {
 		if server.ID == l.self {
@@ -157,12 +162,12 @@ func (l *leveler) common() uint32 {
 	return level
 }
 
-// highest returns the level that a new member must support, which is the cluster's level or a
+// requiredLevel returns the level that a new member must support, which is the cluster's level or a
 // higher one that is being proposed.
-func (l *leveler) highest() uint32 { return max(l.level(), l.proposed.Load()) }
+func (l *leveler) requiredLevel() uint32 { return max(l.level(), l.proposed.Load()) }
 
-// exclude runs fn while no member can join and no level can be proposed.
-func (l *leveler) exclude(fn func() error) error {
+// runExclusively runs fn while no member can join and no level can be proposed.
+func (l *leveler) runExclusively(fn func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()
 	return fn()
@@ -174,8 +179,9 @@ func (l *leveler) admit(id string, supported uint32, add func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()
 
-	if level := l.highest(); supported < level {
-		return fmt.Errorf("%w: the cluster is at feature level %d, but %s supports up to %d: upgrade it",
+	if level := l.requiredLevel(); supported < level {
+		return fmt.Errorf(
+			"%w: the cluster is at feature level %d, but %s supports up to %d: upgrade it",
 			ErrTooOld, level, id, supported)
 	}
 	return add()

@@ -121,7 +121,7 @@ func (f *fsm) apply(entry *raft.Log, committedAt, writtenAt time.Time) {
 		f.stopAt(entry, ours, err)
 		return
 	}
-	dispatcher := f.leadership.applied(ours, &out) // nil unless this member serves as leader
+	dispatcher := f.leadership.noteApplied(ours, &out) // nil unless this member serves as leader
 	if hasCallers {
 		// Complete the leases in the results before they go to workers: add the data that is only
 		// on disk, and mark the tasks that must wait for memory before they run steps.
@@ -237,7 +237,7 @@ func (f *fsm) Restore(stream io.ReadCloser) error {
 	f.metrics.installSeconds.Observe(time.Since(received.began).Seconds())
 	f.logger.Info("installed the leader's state",
 		"index", received.position.Index, "term", received.position.Term)
-	f.leadership.stateReplaced()
+	f.leadership.resyncTickers()
 	return nil
 }
 

@@ -64,7 +64,7 @@ type leaderHealth struct {
 }
 
 func newLeaderHealth(n *Node) *leaderHealth {
-	stall := n.config.Raft.stretch(stallTimeout)
+	stall := n.config.Raft.scaleLimit(stallTimeout)
 	d := &leaderHealth{
 		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: stall, firstStall: stall,
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -169,7 +169,7 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	if took, slow := n.log.speed.slow(now); slow {
 		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took.Round(time.Millisecond))
 	}
-	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > n.config.Raft.stretch(lagTimeout) &&
+	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > n.config.Raft.scaleLimit(lagTimeout) &&
 		n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
 		return reasonApply, fmt.Sprintf("it applies entries %.0f s late", behind.Seconds())
 	}
@@ -237,7 +237,7 @@ func (d *leaderHealth) reachableSuccessor(voters []raft.Server, reach reachabili
 	if !reach.unreachable(n.peerMonitor.self) {
 		d.reached = now
 	}
-	if now.Sub(d.reached) <= n.config.Raft.stretch(unreachableTimeout) {
+	if now.Sub(d.reached) <= n.config.Raft.scaleLimit(unreachableTimeout) {
 		return nil
 	}
 	var length uint64

@@ -17,7 +17,7 @@ const reportsTimeout = 5 * time.Second
 // past the values that a predecessor of this cluster may have issued; see task.LevelClockIDs. It returns false if the term ends first.
 func (l *leadership) prepare(ctx context.Context, term uint64) bool {
 	// A successor in a failover does not wait, because the previous leader is probably down.
-	if l.replica.level() < task.LevelClockIDs && l.leveler.supported >= task.LevelClockIDs && l.leaders() <= 1 {
+	if l.replica.level() < task.LevelClockIDs && l.leveler.supported >= task.LevelClockIDs && l.leadersSeen() <= 1 {
 		l.leveler.awaitReports(ctx, reportsTimeout)
 	}
 	for l.raft.State() == raft.Leader && l.raft.CurrentTerm() == term {

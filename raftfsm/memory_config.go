@@ -43,8 +43,8 @@ func (c *Config) setBufferDefaults() {
 	}
 	share := func(divisor, limit uint64) int { return int(min(cmp.Or(c.Memory.Limit/divisor, limit), limit)) }
 	// A checkpoint needs several times the size of its changes: they are copied into records, and then into pages.
-	set(&c.Checkpoints.Bytes, share(128, 32<<20))
-	set(&c.Checkpoints.HardBytes, share(48, 256<<20))
-	set(&c.Checkpoints.PayloadBudget, share(32, 64<<20))
-	set(&c.Proposals.PendingBytes, max(share(16, 64<<20), 8<<20)) // the largest request must fit
+	setDefault(&c.Checkpoints.Bytes, share(128, 32<<20))
+	setDefault(&c.Checkpoints.HardBytes, share(48, 256<<20))
+	setDefault(&c.Checkpoints.PayloadBudget, share(32, 64<<20))
+	setDefault(&c.Proposals.PendingBytes, max(share(16, 64<<20), 8<<20)) // the largest request must fit
 }

@@ -92,7 +92,7 @@ func (n *Node) Sessions() *session.Keeper { return n.leadership.sessions }
 // SetDispatcher sets the dispatcher, which assigns tasks to workers while this member leads. If
 // this member already leads, the dispatcher is notified immediately. SetDispatcher must be called
 // only once.
-func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.attach(d) }
+func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.setDispatcher(d) }
 
 // Submit replicates commands, which stay adjacent in one entry. It calls done exactly once, either
 // with one result per command or with an error that Propose could return. The caller must not
@@ -229,7 +229,7 @@ func (n *Node) awaitReadIndex(ctx context.Context) error {
 
 	// The index is probably that of an internal Raft entry, which the state machine never applies. A
 	// barrier completes once everything before it is applied, whatever the kind of entry.
-	err = n.leadership.barrier(ctx)
+	err = n.leadership.awaitBarrier(ctx)
 	if err != nil && lostLeadership(err) {
 		return n.leaderError()
 	}
@@ -244,8 +244,9 @@ func (n *Node) leaderError() error {
 	}
 
 	address, id := n.raft.LeaderWithID()
-	if string(id) == string(identity.ServerID(n.identity)) {
-		return &NotLeaderError{} // this member is elected but not yet serving
+	isElected := string(id) == string(identity.ServerID(n.identity))
+	if isElected {
+		return &NotLeaderError{} // this member is not serving yet
 	}
 	return &NotLeaderError{
 		Leader:   string(address),

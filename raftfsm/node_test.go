@@ -275,7 +275,7 @@ func TestStopWaitsForAbandonedBarriers(t *testing.T) {
 		thaw := d.freeze(t)
 		for range 2 { // the first blocks raft, and the second stays in its queue
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			if err := m.leadership.barrier(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			if err := m.leadership.awaitBarrier(ctx); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %v, want a timeout", err)
 			}
 			cancel()

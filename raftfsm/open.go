@@ -158,7 +158,8 @@ func (n *Node) loadReplica(options store.Options, alone func() bool) (store.Posi
 
 	// An empty state alone does not mean that the directory is new: a crash before the first
 	// checkpoint leaves only a log.
-	if position.Index == 0 && n.log.Entries() == 0 {
+	isNew := position.Index == 0 && n.log.Entries() == 0
+	if isNew {
 		cfg.Logger.Info("the data directory is new", "data_dir", cfg.DataDir)
 	} else {
 		cfg.Logger.Info("state loaded",
@@ -182,7 +183,7 @@ func (n *Node) openLog(options store.Options, position store.Position, alone fun
 
 	n.log = newRaftLog(log, n.fatal, alone)
 	n.log.speed.logger = cfg.Logger
-	n.log.speed.hangAfter = cfg.Raft.stretch(hangTimeout)
+	n.log.speed.hangAfter = cfg.Raft.scaleLimit(hangTimeout)
 	if cfg.BeforeWrite != nil {
 		n.log.beforeWrite = func() {
 			finish := options.Watchdog.Start("a write to the raft log")
@@ -346,8 +347,16 @@ func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 	// long as its predecessor's lease.
 	//
 	// Members can be configured with different timeouts, and do not know each other's. The default is
-	// their common bound: no lease is longer (min), and no overlap is shorter (max).
-	lease := &leaderLease{alone: alone, length: min(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
+	// their common bound: no lease is longer (min), and no overlap is shorter (max). With the default
+	// of 500 ms:
+	//
+	//	LeaderLeaseTimeout   lease    overlap
+	//	200 ms               200 ms   500 ms
+	//	2 s                  500 ms   2 s
+	lease := &leaderLease{
+		alone:  alone,
+		length: min(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease),
+	}
 	overlap := max(cfg.Raft.LeaderLeaseTimeout, defaultLeaderLease)
 
 	sessions := session.New(session.Member{
@@ -371,20 +380,20 @@ func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 		replica:        n.replica,
 		proposer:       n.proposer,
 		clock:          stateClock,
-		clocks:         n.clockMonitor,
-		ticker:         clock.NewTicker(stateClock, submit, nil /* commands */),
+		clockMonitor:   n.clockMonitor,
+		timerTicker:    clock.NewTicker(stateClock, submit, nil /* commands */),
 		sessions:       sessions,
 		lease:          lease,
 		fatal:          n.fatal,
 		logger:         cfg.Logger,
 		stepDown:       n.stepDown,
 		announce:       n.leaderWatch.announce,
-		leaders:        n.leaderWatch.leaders.Load,
-		pilot:          pilot{n}.run,
+		leadersSeen:    n.leaderWatch.leaders.Load,
+		runAutopilot:   pilot{n}.run,
 		holdTimers:     cfg.HoldTimers,
 		taskIDsFromOne: cfg.TaskIDsFromOne,
 		notify:         make(chan bool, notifyBuffer),
-		first:          make(chan struct{}),
+		firstServing:   make(chan struct{}),
 	}
 
 	// The ticks of schedules create tasks, so they are also subject to the memory limit and to quotas.
@@ -404,7 +413,7 @@ func (n *Node) assembleLeaderDuties(stateClock *clock.Clock, compactor *compacto
 		servers:     n.servers,
 		peerMonitor: n.peerMonitor,
 		submit:      n.proposer.submit,
-		rose:        n.leadership.levelRose,
+		onRaised:    n.leadership.levelRose,
 		logger:      cfg.Logger,
 	}
 

@@ -79,7 +79,7 @@ func TestIdleMembersReportNoLag(t *testing.T) {
 		}
 		follow()
 		for range 3 {
-			if err := g.leader().leadership.barrier(t.Context()); err != nil {
+			if err := g.leader().leadership.awaitBarrier(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -96,8 +96,8 @@ func (e *FullBackupError) Unwrap() error { return e.Err }
 // Errors include archive errors such as archive.ErrDamaged, logarchive.ErrGap, logarchive.ErrDiverged, ErrReplay, store.ErrNotEmpty,
 // task.ErrNewerLevel and write errors. After an error, the contents of the directory are unusable.
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
-	set(&c.SupportedLevel, task.SupportedLevel)
-	set(&c.Bytes, 8<<20)
+	setDefault(&c.SupportedLevel, task.SupportedLevel)
+	setDefault(&c.Bytes, 8<<20)
 	if err := emptyDir(c.Dir); err != nil {
 		return r, err
 	}

@@ -87,7 +87,7 @@ func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummar
 	n.config.Logger.Warn("restoring: replacing the cluster's state with a backup", "timeline", done.Timeline.ID,
 		"backup_index", done.Was.Index, "live_tasks", done.LiveTasks, "adopts_tokens", done.Adopted)
 	// Block joins, because a new member would not have the file.
-	err = n.leadership.leveler.exclude(func() error {
+	err = n.leadership.leveler.runExclusively(func() error {
 		if err := n.distribute(ctx, term, sum); err != nil {
 			return err
 		}
@@ -368,8 +368,8 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 // rebuild restarts the leader's components if this member is serving as leader, because they were built from a state that has been
 // replaced. It is called on the goroutine that applies entries.
 func (l *leadership) rebuild() {
-	l.stateReplaced()
-	if !l.serves.Swap(false) {
+	l.resyncTickers()
+	if !l.servingFlag.Swap(false) {
 		return // the components have not started yet, or are stopping
 	}
 	l.notify <- false

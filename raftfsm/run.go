@@ -81,7 +81,7 @@ func (n *Node) drain(p *runGroups) {
 	p.stopLead()
 	p.leading.Wait()
 	deadline := time.Now().Add(stopTimeout)
-	for (!n.proposer.idle() || n.leadership.barriers.Load() > 0) && time.Now().Before(deadline) && n.fatal.get() == nil {
+	for (!n.proposer.idle() || n.leadership.openBarriers.Load() > 0) && time.Now().Before(deadline) && n.fatal.get() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	n.leadership.lease.wait()
@@ -138,7 +138,7 @@ func (n *Node) awaitReady(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.leadership.first:
+		case <-n.leadership.firstServing:
 			close(n.ready)
 			return
 		case <-poll.C:

@@ -49,7 +49,7 @@ func (s *Keeper) unstarted(id uint64) (leases []task.LeaseRef) {
 	s.member.Read(func(m *task.Machine) { leases = m.SessionLeases(id) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.all[id]
+	x := s.sessions[id]
 	if x == nil {
 		return nil
 	}
@@ -79,8 +79,8 @@ func (s *Keeper) release(id uint64, leases []task.LeaseRef) {
 func (s *Keeper) postpone(id uint64, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.all[id]; x != nil && x.proposing { // in a later term, the session has a new record
-		x.proposing, x.deadline = false, time.Now().Add(delay)
-		s.signal()
+	if x := s.sessions[id]; x != nil && x.expiryInFlight { // in a later term, the session has a new record
+		x.expiryInFlight, x.deadline = false, time.Now().Add(delay)
+		s.wakeRun()
 	}
 }

@@ -20,10 +20,10 @@ import (
 
 // Host records that a session's worker runs in this process.
 func (s *Keeper) Host(id uint64) {
-	s.listing.Lock()
-	defer s.listing.Unlock()
+	s.hostFileMu.Lock()
+	defer s.hostFileMu.Unlock()
 	s.mu.Lock()
-	x := s.all[id]
+	x := s.sessions[id]
 	added := x != nil && !x.hosted
 	if added {
 		x.hosted = true
@@ -71,18 +71,18 @@ func (s *Keeper) ExpireLocal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range open {
-		if x := s.all[open[i].ID]; x != nil && slices.Contains(listed, hostLine(&open[i])) {
+		if x := s.sessions[open[i].ID]; x != nil && slices.Contains(listed, hostLine(&open[i])) {
 			x.expiring, x.deadline = true, time.Now()
 		}
 	}
-	s.signal()
+	s.wakeRun()
 }
 
 // hostedSessions returns the open sessions whose workers run in this process.
 func (s *Keeper) hostedSessions() (hosted []task.Session) {
 	var ids []uint64
 	s.mu.Lock()
-	for id, x := range s.all {
+	for id, x := range s.sessions {
 		if x.hosted {
 			ids = append(ids, id)
 		}

@@ -13,7 +13,7 @@ type Pause struct {
 func (s *Keeper) SetPause(id uint64, reason string, limit bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.all[id]
+	x := s.sessions[id]
 	if x == nil {
 		return
 	}
@@ -27,7 +27,7 @@ func (s *Keeper) SetPause(id uint64, reason string, limit bool) {
 func (s *Keeper) AnyPaused() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, x := range s.all {
+	for _, x := range s.sessions {
 		if x.pause.Reason != "" {
 			return true
 		}
@@ -39,7 +39,7 @@ func (s *Keeper) AnyPaused() bool {
 func (s *Keeper) Pause(id uint64) Pause {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.all[id]; x != nil {
+	if x := s.sessions[id]; x != nil {
 		return x.pause
 	}
 	return Pause{}

@@ -4,7 +4,7 @@ package session
 func (s *Keeper) Hold(id uint64) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.all[id]
+	x := s.sessions[id]
 	if x == nil {
 		return func() {}
 	}

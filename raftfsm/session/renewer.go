@@ -32,7 +32,7 @@ func (s *Keeper) SetCredentials(c Credentials) {
 // SetRenewer makes the caller of ctx the renewer of a session. The caller must be authorized to use the session.
 func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	s.mu.Lock()
-	x, credentials := s.all[id], s.credentials
+	x, credentials := s.sessions[id], s.credentials
 	needed := x != nil && credentials != nil && (x.fullTTL > s.member.TTL || x.renewer != "")
 	s.mu.Unlock()
 	if !needed {
@@ -61,7 +61,7 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 	renewers := map[uint64]string{}
 	s.mu.Lock()
 	credentials := s.credentials
-	for id, x := range s.all {
+	for id, x := range s.sessions {
 		if x.renewer != "" && x.ttl > s.member.TTL {
 			renewers[id] = x.renewer
 		}
@@ -74,7 +74,7 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 // shorten gives sessions the default TTL, counted from since, unless their renewer has changed. The caller must hold s.mu.
 func (s *Keeper) shorten(revoked map[uint64]string, since time.Time) {
 	for id, renewer := range revoked {
-		x := s.all[id]
+		x := s.sessions[id]
 		if x == nil || x.renewer != renewer {
 			continue
 		}

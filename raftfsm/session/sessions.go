@@ -19,17 +19,26 @@ import (
 // expires the session, which ends its leases.
 //
 // A session is silent once a heartbeat is overdue, well before it expires. The leader marks that in
-// the log, so that a new leader can continue the countdown instead of restarting it.
+// the log, so that a new leader can continue the countdown instead of restarting it. For
+// example, with a TTL of 30 s and a worker that has died:
+//
+//	time   event
+//	 0 s   The last renewal arrives, and sets the deadline to 30 s.
+//	13 s   A heartbeat (every 10 s) is overdue by a check interval (3 s).
+//	       The next check marks the session as silent.
+//	25 s   A new leader takes over. It leaves the worker a third of the TTL,
+//	       so the deadline is 35 s, plus Member.Overlap and a random delay.
+//	       Without the mark, it would be 55 s plus the same additions.
 //
 // The leader lease is unrelated to the leases of tasks. It is the short time after a quorum has
 // confirmed this member's leadership, during which the member may renew sessions.
 
 const (
-	// expireBatch is the most sessions that one command expires or marks as silent.
-	expireBatch = 256
-	// pruneStarted is the size of session.started at which the tokens of leases that have ended are
+	// sessionsPerCommand is the most sessions that one command expires or marks as silent.
+	sessionsPerCommand = 256
+	// pruneStartedAt is the size of session.started at which the tokens of leases that have ended are
 	// removed from it.
-	pruneStarted = 256
+	pruneStartedAt = 256
 	// spreadDivisor bounds the random delay, up to TTL/spreadDivisor, that a new leader adds to each
 	// deadline so that sessions do not all expire at once.
 	spreadDivisor = 4
@@ -43,7 +52,7 @@ var ErrUnknown = errors.New("unknown or expired worker session")
 type Member struct {
 	TTL     time.Duration // how long a session lives without a renewal
 	Valid   func() bool   // whether the leader lease holds
-	Overlap time.Duration // how long after this member's election the previous leader's lease can hold
+	Overlap time.Duration // how long the previous leader's lease can outlast an election
 
 	Read    func(fn func(*task.Machine))
 	Submit  func(commands []task.Command, urgent bool, done func([]task.Result, error))
@@ -77,15 +86,15 @@ type Member struct {
 //     to reach the new leader. A dead worker's session therefore expires even if no leader lasts
 //     for a full TTL.
 type Keeper struct {
-	member  Member
-	wake    chan struct{}
-	listing sync.Mutex // held while Member.HostFile is written
+	member     Member
+	wake       chan struct{}
+	hostFileMu sync.Mutex // held while Member.HostFile is written
 
 	mu        sync.Mutex // guards the fields below; never held while reading the machine
 	leading   bool
 	term      uint64
 	lastCheck time.Time // time of the last check under a valid leader lease
-	all       map[uint64]*session
+	sessions  map[uint64]*session
 
 	dispatcher  Dispatcher  // may be nil
 	credentials Credentials // may be nil
@@ -101,14 +110,14 @@ type session struct {
 	hosted  bool   // the worker runs in this process
 	polls   int    // the number of the worker's waiting requests, which keep the session alive
 
-	beat      time.Time // time of the last renewal
-	deadline  time.Time
-	expiring  bool // expiry has been proposed, or is about to be
-	proposing bool // a proposal of the expiry is in progress
+	lastRenewal    time.Time // time of the last renewal
+	deadline       time.Time
+	expiring       bool // expiry has been proposed, or is about to be
+	expiryInFlight bool // a proposal of the expiry is in progress
 
 	silent  bool                // marked as silent in the log, or about to be
-	heard   bool                // renewed since it was marked as silent
-	started map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
+	resumed bool                // renewed since it was marked as silent
+	started map[uint64]struct{} // tokens of the leases that the worker reports as started
 	pause   Pause               // the worker's report that it has stopped leasing tasks
 }
 
@@ -130,7 +139,7 @@ func (s *Keeper) TTLOf(stored *task.Session) time.Duration {
 // It returns ErrUnknown if the session is closed, expired or about to expire. If this member does
 // not hold the leader lease, it returns the error from Member.Refusal.
 func (s *Keeper) Renew(id uint64) error {
-	known, err := s.renew(id)
+	known, err := s.renewTracked(id)
 	if known || err != nil {
 		return err
 	}
@@ -145,12 +154,12 @@ func (s *Keeper) Renew(id uint64) error {
 	}
 
 	s.track(&stored)
-	_, err = s.renew(id)
+	_, err = s.renewTracked(id)
 	return err
 }
 
-// renew renews a session if the Keeper tracks it, and reports whether it does.
-func (s *Keeper) renew(id uint64) (known bool, err error) {
+// renewTracked renews a session if the Keeper tracks it, and reports whether it does.
+func (s *Keeper) renewTracked(id uint64) (known bool, err error) {
 	valid := s.member.Valid()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,7 +167,7 @@ func (s *Keeper) renew(id uint64) (known bool, err error) {
 		return false, s.member.Refusal()
 	}
 
-	session := s.all[id]
+	session := s.sessions[id]
 	switch {
 	case session == nil:
 		return false, nil
@@ -171,8 +180,8 @@ func (s *Keeper) renew(id uint64) (known bool, err error) {
 
 // renew records a renewal. It never moves the deadline back.
 func (x *session) renew(now time.Time) {
-	x.beat = now
-	x.heard = x.silent
+	x.lastRenewal = now
+	x.resumed = x.silent
 	x.deadline = later(x.deadline, now.Add(x.ttl))
 }
 
@@ -185,23 +194,23 @@ func (s *Keeper) Opened(id uint64) { s.track(&task.Session{ID: id}) }
 func (s *Keeper) track(stored *task.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leading && s.all[stored.ID] == nil {
-		s.all[stored.ID] = s.fresh(stored, time.Now())
-		s.signal()
+	if s.leading && s.sessions[stored.ID] == nil {
+		s.sessions[stored.ID] = s.newRecord(stored, time.Now())
+		s.wakeRun()
 	}
 }
 
-// fresh returns the record of a session that has a full TTL from now.
-func (s *Keeper) fresh(stored *task.Session, now time.Time) *session {
+// newRecord returns the record of a session that has a full TTL from now.
+func (s *Keeper) newRecord(stored *task.Session, now time.Time) *session {
 	ttl := s.TTLOf(stored)
 	return &session{
-		ttl:      ttl,
-		fullTTL:  ttl,
-		renewer:  stored.Renewer,
-		local:    stored.Local,
-		beat:     now,
-		deadline: now.Add(ttl),
-		started:  map[uint64]struct{}{},
+		ttl:         ttl,
+		fullTTL:     ttl,
+		renewer:     stored.Renewer,
+		local:       stored.Local,
+		lastRenewal: now,
+		deadline:    now.Add(ttl),
+		started:     map[uint64]struct{}{},
 	}
 }
 
@@ -209,7 +218,7 @@ func (s *Keeper) fresh(stored *task.Session, now time.Time) *session {
 // expires, each of those tasks may have crashed the worker, so its count of worker deaths rises.
 func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	s.mu.Lock()
-	session := s.all[id]
+	session := s.sessions[id]
 	if session == nil {
 		s.mu.Unlock()
 		return
@@ -218,16 +227,16 @@ func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	for _, token := range tokens {
 		session.started[token] = struct{}{}
 	}
-	prune := len(session.started) >= pruneStarted
+	prune := len(session.started) >= pruneStartedAt
 	s.mu.Unlock()
 
 	if prune {
-		s.prune(id)
+		s.pruneStartedTokens(id)
 	}
 }
 
-// prune discards the tokens of leases that have ended.
-func (s *Keeper) prune(id uint64) {
+// pruneStartedTokens discards the tokens of leases that have ended.
+func (s *Keeper) pruneStartedTokens(id uint64) {
 	live := map[uint64]struct{}{}
 	s.member.Read(func(m *task.Machine) {
 		for _, l := range m.SessionLeases(id) {
@@ -237,7 +246,7 @@ func (s *Keeper) prune(id uint64) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if session := s.all[id]; session != nil {
+	if session := s.sessions[id]; session != nil {
 		for token := range session.started {
 			if _, ok := live[token]; !ok {
 				delete(session.started, token)
@@ -251,8 +260,8 @@ func (s *Keeper) prune(id uint64) {
 func (s *Keeper) LastBeat(id uint64) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if session := s.all[id]; session != nil {
-		return session.beat
+	if session := s.sessions[id]; session != nil {
+		return session.lastRenewal
 	}
 	return time.Time{}
 }
@@ -270,16 +279,17 @@ func (s *Keeper) Lead(term uint64) {
 	s.leading = true
 	s.term = term
 	s.lastCheck = now
-	s.all = make(map[uint64]*session, len(open))
+	s.sessions = make(map[uint64]*session, len(open))
 
 	for i := range open {
-		session := s.fresh(&open[i], now)
+		session := s.newRecord(&open[i], now)
 		if since := open[i].SilentSince; since != 0 {
-			session.inherit(now, time.Duration(stateTime-since)*time.Microsecond, session.ttl)
+			silence := time.Duration(stateTime-since) * time.Microsecond
+			session.inheritSilence(now, silence, session.ttl)
 		}
 		spread := rand.N(s.member.TTL / spreadDivisor)
 		session.deadline = session.deadline.Add(s.member.Overlap + spread)
-		s.all[open[i].ID] = session
+		s.sessions[open[i].ID] = session
 	}
 }
 
@@ -288,7 +298,7 @@ func (s *Keeper) Follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leading = false
-	s.all = nil
+	s.sessions = nil
 }
 
 // Applied records the sessions that an entry opened or closed. If this leader proposed the entry,
@@ -308,12 +318,12 @@ func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uin
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range closed {
-		delete(s.all, id)
+		delete(s.sessions, id)
 	}
 }
 
-// signal wakes Run, without blocking.
-func (s *Keeper) signal() {
+// wakeRun wakes Run, without blocking.
+func (s *Keeper) wakeRun() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -332,7 +342,7 @@ func (s *Keeper) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		timer.Reset(s.check())
+		timer.Reset(s.checkSessions())
 		select {
 		case <-ctx.Done():
 			return
@@ -346,9 +356,9 @@ func (s *Keeper) Run(ctx context.Context) {
 // checks means that the process was paused or lost its leader lease.
 const checksPerTTL = 10
 
-// check extends the deadlines after a pause, proposes expiries and changes in silence, and returns
-// the delay until the next check.
-func (s *Keeper) check() time.Duration {
+// checkSessions extends the deadlines after a pause, proposes expiries and changes in silence, and
+// returns the delay until the next check.
+func (s *Keeper) checkSessions() time.Duration {
 	step := s.member.TTL / checksPerTTL
 	if !s.member.Valid() {
 		return step
@@ -356,7 +366,7 @@ func (s *Keeper) check() time.Duration {
 
 	// These calls must precede the lock: mayMark reads the machine, which is never done under s.mu,
 	// and revokedRenewers takes s.mu itself.
-	mayMark := s.mayMark()
+	mayMark := s.canMarkSilent()
 	revoked := s.revokedRenewers()
 
 	now := time.Now()
@@ -375,17 +385,17 @@ func (s *Keeper) check() time.Duration {
 	// previous check, at which the credential was still valid.
 	s.shorten(revoked, now.Add(-step))
 
-	wait, due := s.due(now, step)
+	wait, due := s.collectDue(now, step)
 	var changed []task.Silence
 	if mayMark {
-		changed = s.silenceChanges(now)
+		changed = s.collectSilenceChanges(now)
 	}
 	term := s.term
 	dispatcher := s.dispatcher
 	s.mu.Unlock()
 
 	if len(changed) > 0 {
-		s.mark(term, changed)
+		s.proposeSilences(term, changed)
 	}
 
 	// settle postpones the expiry of a session that still has Lease commands in flight, or leases
@@ -394,7 +404,7 @@ func (s *Keeper) check() time.Duration {
 		due = s.settle(dispatcher, due)
 	}
 	if len(due) > 0 {
-		s.expire(due)
+		s.proposeExpiry(due)
 	}
 	return wait
 }
@@ -405,8 +415,8 @@ func (s *Keeper) check() time.Duration {
 func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	s.member.Pauses.Inc()
 	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions",
-		"gap", gap, "sessions", len(s.all))
-	for _, session := range s.all {
+		"gap", gap, "sessions", len(s.sessions))
+	for _, session := range s.sessions {
 		if !session.expiring {
 			earliest := now.Add(min(session.ttl, s.member.TTL) / 3)
 			session.deadline = later(session.deadline.Add(gap), earliest)
@@ -414,24 +424,24 @@ func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	}
 }
 
-// due renews the sessions that have a waiting request. It marks the sessions whose deadline has
-// passed as expiring, and returns them with the delay until the next check. The caller must hold
-// s.mu.
-func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
+// collectDue renews the sessions that have a waiting request. It marks the sessions whose deadline
+// has passed as expiring, and returns them with the delay until the next check. The caller must
+// hold s.mu.
+func (s *Keeper) collectDue(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
 	wait = step
-	for id, session := range s.all {
+	for id, session := range s.sessions {
 		if session.polls > 0 && !session.expiring {
 			session.renew(now)
 		}
 
 		left := session.deadline.Sub(now)
 		switch {
-		case session.proposing: // its expiry is already being proposed
+		case session.expiryInFlight: // its expiry is already being proposed
 		case left > 0:
 			wait = min(wait, left)
-		case len(due) < expireBatch:
+		case len(due) < sessionsPerCommand:
 			session.expiring = true
-			session.proposing = true
+			session.expiryInFlight = true
 			due = append(due, id)
 		default:
 			wait = 0 // the batch is full, so check again at once
@@ -440,9 +450,9 @@ func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due
 	return wait, due
 }
 
-// expire proposes the expiry of sessions. The command lists their started leases, which count as
-// worker deaths.
-func (s *Keeper) expire(ids []uint64) {
+// proposeExpiry proposes the expiry of sessions. The command lists their started leases, which
+// count as worker deaths.
+func (s *Keeper) proposeExpiry(ids []uint64) {
 	cmd := &task.ExpireSessions{Sessions: make([]task.Expiry, len(ids))}
 	leases := make([][]task.LeaseRef, len(ids))
 	s.member.Read(func(m *task.Machine) {
@@ -455,22 +465,22 @@ func (s *Keeper) expire(ids []uint64) {
 	cmd.Term = s.term
 	for i, id := range ids {
 		cmd.Sessions[i].Session = id
-		session := s.all[id]
+		session := s.sessions[id]
 		if session == nil {
 			continue // already closed, as the command's result will report
 		}
-		cmd.Sessions[i].Started = session.startedOf(leases[i])
+		cmd.Sessions[i].Started = session.startedTokens(leases[i])
 	}
 	s.mu.Unlock()
 
 	s.member.Logger.Info("expiring worker sessions", "sessions", ids)
 	s.member.Submit([]task.Command{cmd}, true /* urgent */, func(results []task.Result, err error) {
-		s.expired(cmd, results, err)
+		s.finishExpiry(cmd, results, err)
 	})
 }
 
-// startedOf returns the tokens of the leases whose tasks have started.
-func (x *session) startedOf(leases []task.LeaseRef) (tokens []uint64) {
+// startedTokens returns the tokens of the leases whose tasks have started.
+func (x *session) startedTokens(leases []task.LeaseRef) (tokens []uint64) {
 	for _, l := range leases {
 		if _, ok := x.started[l.Token]; ok {
 			tokens = append(tokens, l.Token)
@@ -479,19 +489,19 @@ func (x *session) startedOf(leases []task.LeaseRef) (tokens []uint64) {
 	return tokens
 }
 
-// expired handles the result of an expiry. A failed expiry is proposed again later. The session
-// cannot be renewed in the meantime, because the first proposal may still be applied.
-func (s *Keeper) expired(cmd *task.ExpireSessions, results []task.Result, err error) {
+// finishExpiry handles the result of an expiry. A failed expiry is proposed again later. The
+// session cannot be renewed in the meantime, because the first proposal may still be applied.
+func (s *Keeper) finishExpiry(cmd *task.ExpireSessions, results []task.Result, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range cmd.Sessions {
 		if err == nil && results[0].Code == task.OK {
 			s.member.Expired.Inc()
-			delete(s.all, cmd.Sessions[i].Session)
+			delete(s.sessions, cmd.Sessions[i].Session)
 			continue
 		}
-		if session := s.all[cmd.Sessions[i].Session]; session != nil {
-			session.proposing = false
+		if session := s.sessions[cmd.Sessions[i].Session]; session != nil {
+			session.expiryInFlight = false
 			session.deadline = time.Now().Add(s.member.TTL / checksPerTTL)
 		}
 	}
@@ -501,41 +511,41 @@ func (s *Keeper) expired(cmd *task.ExpireSessions, results []task.Result, err er
 // once a heartbeat is overdue by more than one check interval.
 const beatsPerTTL = 3
 
-// inherit continues the countdown of a session that an earlier leader marked as silent. The two
-// leaders' clocks may differ, so the remaining time is clamped to between a third of the TTL and a
-// full TTL.
-func (x *session) inherit(now time.Time, silence, ttl time.Duration) {
+// inheritSilence continues the countdown of a session that an earlier leader marked as silent. The
+// two leaders' clocks may differ, so the remaining time is clamped to between a third of the TTL
+// and a full TTL.
+func (x *session) inheritSilence(now time.Time, silence, ttl time.Duration) {
 	silence = min(max(silence, 0), ttl-ttl/beatsPerTTL)
-	x.beat = now.Add(-silence)
-	x.deadline = x.beat.Add(ttl)
+	x.lastRenewal = now.Add(-silence)
+	x.deadline = x.lastRenewal.Add(ttl)
 	x.silent = true
 }
 
-// silence returns the time since the last renewal, excluding periods in which renewals could not
+// silentFor returns the time since the last renewal, excluding periods in which renewals could not
 // arrive. Those periods were added to the deadline, so it counts back from the deadline.
-func (x *session) silence(now time.Time, ttl time.Duration) time.Duration {
+func (x *session) silentFor(now time.Time, ttl time.Duration) time.Duration {
 	return max(ttl-x.deadline.Sub(now), 0)
 }
 
-// mayMark reports whether the cluster's feature level supports task.MarkSilent.
-func (s *Keeper) mayMark() (may bool) {
+// canMarkSilent reports whether the cluster's feature level supports task.MarkSilent.
+func (s *Keeper) canMarkSilent() (may bool) {
 	s.member.Read(func(m *task.Machine) { may = m.FeatureLevel() >= task.LevelMarkSilent })
 	return may
 }
 
-// silenceChanges returns the sessions that have become silent, and the silent ones that have been
-// renewed, for up to expireBatch sessions. It updates their flags in advance, so that the next
-// check does not propose the same changes. The caller must hold s.mu.
-func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
+// collectSilenceChanges returns the sessions that have become silent, and the silent ones that have
+// been renewed, for up to sessionsPerCommand sessions. It updates their flags in advance, so that
+// the next check does not propose the same changes. The caller must hold s.mu.
+func (s *Keeper) collectSilenceChanges(now time.Time) []task.Silence {
 	var changes []task.Silence
-	for id, session := range s.all {
-		silence := session.silence(now, session.ttl)
+	for id, session := range s.sessions {
+		silence := session.silentFor(now, session.ttl)
 		overdueAfter := session.ttl/beatsPerTTL + s.member.TTL/checksPerTTL
 		change := task.Silence{Session: id}
 		switch {
 		case session.expiring:
 			continue
-		case session.silent && session.heard:
+		case session.silent && session.resumed:
 			change.For = 0 // heartbeats have resumed
 		case !session.silent && silence > overdueAfter:
 			change.For = silence.Microseconds()
@@ -544,36 +554,37 @@ func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
 		}
 
 		session.silent = !session.silent
-		session.heard = false
+		session.resumed = false
 		changes = append(changes, change)
-		if len(changes) == expireBatch {
+		if len(changes) == sessionsPerCommand {
 			break
 		}
 	}
 	return changes
 }
 
-// mark proposes the changes in silence.
-func (s *Keeper) mark(term uint64, changes []task.Silence) {
+// proposeSilences proposes the changes in silence.
+func (s *Keeper) proposeSilences(term uint64, changes []task.Silence) {
 	cmd := &task.MarkSilent{Term: term, Silences: changes}
 	s.member.Submit([]task.Command{cmd}, true /* urgent */, func(results []task.Result, err error) {
 		if err != nil || results[0].Code != task.OK {
-			s.unmark(changes)
+			s.revertSilences(changes)
 		}
 	})
 }
 
-// unmark reverts the local flags after a MarkSilent command has failed, so that the next check
-// proposes the changes again.
-func (s *Keeper) unmark(changes []task.Silence) {
+// revertSilences reverts the local flags after a MarkSilent command has failed, so that the next
+// check proposes the changes again.
+func (s *Keeper) revertSilences(changes []task.Silence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, change := range changes {
-		if session := s.all[change.Session]; session != nil {
-			// A change with For == 0 was to end the silence, so that session is silent and renewed again.
-			// Any other change was to begin the silence.
-			session.silent = change.For == 0
-			session.heard = session.silent
+		if session := s.sessions[change.Session]; session != nil {
+			// If the change was to end a silence, the session becomes silent and renewed again. If it was
+			// to begin one, the session becomes neither.
+			endsSilence := change.For == 0
+			session.silent = endsSilence
+			session.resumed = endsSilence
 		}
 	}
 }

@@ -181,13 +181,13 @@ func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
 		id := x.openSession()
 		x.Lead(x.term)
 		for end := time.Now().Add(x.member.Overlap + x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
-			x.check()
+			x.checkSessions()
 		}
 		if !x.isOpen(id) {
 			t.Fatal("the session expired while its worker could still rely on it")
 		}
 		for end := time.Now().Add(x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
-			x.check()
+			x.checkSessions()
 		}
 		if x.isOpen(id) {
 			t.Error("the session did not expire")
@@ -273,7 +273,7 @@ func TestNewLeaderGrantsFullTTL(t *testing.T) {
 		for range 100 {
 			x.openSession()
 		}
-		if len(x.all) != 0 {
+		if len(x.sessions) != 0 {
 			t.Fatal("a follower watches sessions")
 		}
 		time.Sleep(time.Hour)
@@ -302,7 +302,7 @@ func TestRenewFindsUntrackedSession(t *testing.T) {
 	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.mu.Lock()
-		delete(x.all, id)
+		delete(x.sessions, id)
 		x.mu.Unlock()
 		if err := x.Renew(id); err != nil {
 			t.Fatal(err)
@@ -329,10 +329,10 @@ func TestStartedTokensArePruned(t *testing.T) {
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if n := len(x.all[id].started); n > pruneStarted {
+		if n := len(x.sessions[id].started); n > pruneStartedAt {
 			t.Errorf("%d tokens", n)
 		}
-		if _, ok := x.all[id].started[live]; !ok {
+		if _, ok := x.sessions[id].started[live]; !ok {
 			t.Error("the token of a live lease was pruned")
 		}
 	})

@@ -11,7 +11,7 @@ import (
 // are all starts of a local session, and otherwise the starts of tasks that allow one worker death.
 func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 	s.mu.Lock()
-	x := s.all[id]
+	x := s.sessions[id]
 	s.mu.Unlock()
 	if x == nil {
 		return nil
@@ -26,7 +26,7 @@ func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 		}
 	})
 	s.mu.Lock()
-	started := x.startedOf(leases)
+	started := x.startedTokens(leases)
 	s.mu.Unlock()
 	if !slices.ContainsFunc(started, func(token uint64) bool { _, found := slices.BinarySearch(saved, token); return !found }) {
 		return nil

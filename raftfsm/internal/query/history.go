@@ -31,7 +31,7 @@ func (p *historyPage) full() bool { return p.left <= 0 || p.bytes >= task.ReadBy
 // ended.
 func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)) error {
 	for !p.full() {
-		disk, err := p.view.open()
+		disk, err := p.view.openDisk()
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)
 
 // addRecent adds a task from memory, with its payload.
 func (p *historyPage) addRecent(t *task.Task) error {
-	if err := p.view.hydrate(t); err != nil {
+	if err := p.view.loadPayload(t); err != nil {
 		return err
 	}
 	p.tasks = append(p.tasks, *t)
@@ -66,7 +66,7 @@ func (p *historyPage) addRecent(t *task.Task) error {
 // reach about task.ReadBytes. The result is empty only if the limit sequence numbers starting at from have no task. For the next page, pass
 // the last task's sequence number plus one.
 func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, error) {
-	from = max(from, v.watermark(queue))
+	from = max(from, v.historyWatermark(queue))
 	p := historyPage{view: v, left: limit}
 	err := p.addStored(func(disk *store.View) ([]task.Task, error) {
 		tasks, err := disk.FinishedFrom(queue, from, p.left)
@@ -126,7 +126,7 @@ func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store
 // that f does not reject. It also returns the oldest task that it examined, from which the caller continues; if f has rejected that task,
 // it lacks its payload. If the page starts in memory, Sift ignores f and returns every task.
 func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) ([]task.Task, error) {
-	first := v.watermark(queue)
+	first := v.historyWatermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
 		return v.FinishedBefore(queue, before, limit)
 	}
@@ -152,11 +152,11 @@ func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, v
 
 // PassEncoded is like PassFinished, but gives visit each task's stored bytes as well as its headline.
 func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, visit func(uint64, task.EncodedTask) bool) error {
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	if err != nil {
 		return err
 	}
-	return disk.PassEncoded(queue, max(from, v.watermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
+	return disk.PassEncoded(queue, max(from, v.historyWatermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
 		return v.Erased(h.ID) || visit(sequence, h)
 	})
 }

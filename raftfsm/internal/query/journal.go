@@ -90,7 +90,7 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 	if !slices.ContainsFunc(entries, func(e task.JournalEntry) bool { return e.OnDisk }) {
 		return nil
 	}
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (s *Scan) fillSifted(ctx context.Context, v *View, p *portion) error {
 	if pass.Prefilter.Empty() {
 		return nil
 	}
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,13 @@ import (
 // every live task, but may have evicted its payload to the file. A finished task belongs to its
 // queue's history, and stays in memory only until a checkpoint has written it to the file. A
 // checkpoint commits to the file first and tells the machine afterwards, so the two can disagree
-// about where a task is. The methods of View combine them.
+// about where a task is. The methods of View combine them:
+//
+//	stage of a finished task                 machine   history in the file
+//	finished since the last checkpoint       has it    lacks it
+//	checkpoint committed, machine not told   has it    has it
+//	machine told                             lacks it  has it
+//	trimmed or erased                        lacks it  may have it; see storedTask
 
 // View is a consistent view of the state in memory and on disk. It is valid only inside the
 // callback that receives it. That callback blocks the application of entries, so it must be quick
@@ -40,8 +46,8 @@ func (v *View) close() {
 	}
 }
 
-// open returns the view of the state file, which it opens on first use.
-func (v *View) open() (*store.View, error) {
+// openDisk returns the view of the state file, which it opens on first use.
+func (v *View) openDisk() (*store.View, error) {
 	if v.disk == nil {
 		disk, err := v.store.View()
 		if err != nil {
@@ -55,7 +61,7 @@ func (v *View) open() (*store.View, error) {
 // takeDisk returns the view of the state file and transfers its ownership. The caller may use it
 // after the callback returns, and must close it.
 func (v *View) takeDisk() (*store.View, error) {
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	v.disk = nil
 	return disk, err
 }
@@ -76,7 +82,7 @@ func (v *View) Task(id task.ID) (task.Task, bool, error) {
 
 	err := v.fillValues(&found)
 	if err == nil {
-		err = v.hydrate(&found)
+		err = v.loadPayload(&found)
 	}
 	return found, err == nil, err
 }
@@ -107,7 +113,7 @@ func (v *View) fillValues(finished *task.Task) error {
 
 // storedTask returns a task from the part of the history that is on disk.
 func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	if err != nil {
 		return task.Task{}, false, err
 	}
@@ -117,7 +123,8 @@ func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 	}
 
 	// The file can still have a task that the machine has trimmed from the history or erased.
-	if stored.HistorySequence < v.watermark(stored.QueueNumber) || v.Erased(id) {
+	trimmed := stored.HistorySequence < v.historyWatermark(stored.QueueNumber)
+	if trimmed || v.Erased(id) {
 		return task.Task{}, false, nil
 	}
 
@@ -136,9 +143,9 @@ func (v *View) PeekTask(id task.ID) (task.Task, error) {
 	return t, err
 }
 
-// watermark returns the sequence number of the oldest task in the history of the queue with the
-// given number. Tasks with lower sequence numbers have been trimmed, and must not be returned.
-func (v *View) watermark(number uint32) uint64 {
+// historyWatermark returns the sequence number of the oldest task in the history of the queue with
+// the given number. Tasks with lower sequence numbers have been trimmed, and must not be returned.
+func (v *View) historyWatermark(number uint32) uint64 {
 	queue, ok := v.QueueByNumber(number)
 	if !ok {
 		return 0
@@ -146,21 +153,21 @@ func (v *View) watermark(number uint32) uint64 {
 	return queue.History.First
 }
 
-// hydrate loads a task's payload if it has been evicted from memory.
-func (v *View) hydrate(evicted *task.Task) error {
+// loadPayload loads a task's payload if it has been evicted from memory.
+func (v *View) loadPayload(evicted *task.Task) error {
 	if !evicted.PayloadOnDisk {
 		return nil
 	}
-	disk, err := v.open()
+	disk, err := v.openDisk()
 	if err != nil {
 		return err
 	}
-	return hydrate(disk, evicted)
+	return loadPayloadFrom(disk, evicted)
 }
 
-// hydrate loads a task's evicted payload from disk. The caller must have opened disk and read the
-// task without releasing the state lock in between.
-func hydrate(disk *store.View, evicted *task.Task) error {
+// loadPayloadFrom loads a task's evicted payload from disk. The caller must have opened disk and
+// read the task without releasing the state lock in between.
+func loadPayloadFrom(disk *store.View, evicted *task.Task) error {
 	if !evicted.PayloadOnDisk {
 		return nil
 	}
