@@ -23,7 +23,7 @@ func TestAdvertise(t *testing.T) {
 		{"10.0.0.2:7300", "10.0.1.2:7301", "", "10.0.0.2:7300"},
 	} {
 		s := &Server{cfg: Config{Node: nodeAt{raft: c.raft}, AdvertiseHost: c.host}}
-		if got := s.advertise(c.listening); got != c.want {
+		if got := s.advertisedAddr(c.listening); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

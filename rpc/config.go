@@ -180,7 +180,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 
 	if c.concurrency == (concurrencyLimits{}) {
-		c.concurrency = defaultConcurrencyLimits().within(c.MemoryLimit)
+		c.concurrency = defaultConcurrencyLimits().fitToMemory(c.MemoryLimit)
 	}
 	c.Network = network.Or(c.Network, network.TCP{})
 	c.Limits = c.Limits.WithDefaults()
@@ -217,15 +217,16 @@ func CheckAllowedHosts(hosts []string) error {
 }
 
 // concurrencyLimits limits concurrent requests and connections. A request is "long" if the caller
-// controls its duration, as with a stream or a long poll. Any other request is "short".
+// controls its duration, as with a stream or a long poll. Any other request is "short". A
+// restricted caller is one that may use only some queues.
 type concurrencyLimits struct {
-	streams int // all requests, per connection
-	long    int // long requests, per connection
-	waiting int // waiting WaitTask requests per member, and separately waiting Lease requests
-	short   int // short requests per member of callers with only some queues; 0 means no limit
-	conns   int // client connections per port; 0 means no limit
-	http    int // long HTTP requests, each of which uses a connection and thus a file descriptor
-	perLane int // forwarded long requests that share a connection
+	streams          int // all requests, per connection
+	longPerConn      int // long requests, per connection
+	waiting          int // waiting WaitTask requests per member, and as many Lease requests
+	short            int // short requests of restricted callers per member; 0 means no limit
+	conns            int // client connections per port; 0 means no limit
+	longHTTP         int // long HTTP requests, each of which uses a file descriptor
+	forwardedPerConn int // forwarded long requests that share a connection
 }
 
 // memoryPerCall derives request limits from the memory limit: for every memoryPerCall bytes, a
@@ -233,8 +234,9 @@ type concurrencyLimits struct {
 // about 16 KiB for its goroutine and stream, which no memory budget counts.
 const memoryPerCall = 96 << 10
 
-// within lowers the limits so that concurrent requests cannot exhaust a small memory limit.
-func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
+// fitToMemory lowers the limits so that concurrent requests cannot exhaust a small memory limit.
+// For example, 96 MiB allows 1,024 short requests and 1,024 waiting requests of each kind.
+func (r concurrencyLimits) fitToMemory(memoryLimit int64) concurrencyLimits {
 	r.short = int(min(max(memoryLimit/memoryPerCall, 1), 1<<20))
 	r.waiting = min(r.waiting, r.short)
 
@@ -244,7 +246,7 @@ func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 
 	// Long requests may use only part of a connection's streams. If they used all, short requests
 	// would queue behind them, and the server would appear dead.
-	r.long = min(r.long, r.streams*5/8)
+	r.longPerConn = min(r.longPerConn, r.streams*5/8)
 	return r
 }
 
@@ -252,20 +254,20 @@ func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
 // files.
 func defaultConcurrencyLimits() concurrencyLimits {
 	limits := concurrencyLimits{
-		streams: 16_384,
-		long:    10_000,
-		waiting: 10_000,
-		conns:   50_000,
-		http:    20_000,
-		perLane: members.LongLane,
+		streams:          16_384,
+		longPerConn:      10_000,
+		waiting:          10_000,
+		conns:            50_000,
+		longHTTP:         20_000,
+		forwardedPerConn: members.LongLane,
 	}
 
 	// Each long HTTP request occupies a file descriptor, and together they may use half of the
 	// limit.
 	var files syscall.Rlimit
 	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
-	if err == nil && files.Cur/2 < uint64(limits.http) {
-		limits.http = int(files.Cur / 2)
+	if err == nil && files.Cur/2 < uint64(limits.longHTTP) {
+		limits.longHTTP = int(files.Cur / 2)
 	}
 	// The gRPC port and the HTTP port each get a third of the file descriptors. That leaves a third
 	// for the log, the state and the connections to other members.

@@ -39,8 +39,8 @@ import (
 // short ones. The "gateway" is the JSON API on the HTTP port, which calls the clients' server
 // within the process.
 
-// innerBuffer is the buffer size of the gateway's in-process connections.
-const innerBuffer = 256 << 10
+// gatewayBufferBytes is the buffer size of the gateway's in-process connections.
+const gatewayBufferBytes = 256 << 10
 
 // newGRPC returns the gRPC server for clients.
 func (s *Server) newGRPC() *grpc.Server {
@@ -50,7 +50,7 @@ func (s *Server) newGRPC() *grpc.Server {
 	// They share the port's credentials and the interceptor, so they are set up before the server.
 	s.enqueues = s.newEnqueueConns(interceptor)
 	credentials := s.enqueues.Credentials(s.cfg.Security.Credentials())
-	server := s.bareGRPC(interceptor, grpc.Creds(credentials))
+	server := s.newBaseGRPC(interceptor, grpc.Creds(credentials))
 
 	// The gateway calls the handlers of short requests directly, without a connection.
 	s.direct = server.direct
@@ -64,8 +64,8 @@ func (s *Server) newGRPC() *grpc.Server {
 
 // newPeerGRPC returns the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
-	server := s.bareGRPC(s.newInterceptor(access.Members))
-	service := members.NewService(s.cfg.Node, s.cfg.Version, s.advertised())
+	server := s.newBaseGRPC(s.newInterceptor(access.Members))
+	service := members.NewService(s.cfg.Node, s.cfg.Version, s.advertisedAPI())
 	pb.RegisterPeerServiceServer(server, peerService{service, s.activity})
 	return server.Server
 }
@@ -83,16 +83,17 @@ func (p peerService) ReadActivity(
 	return p.activity.ReadActivity(ctx, req)
 }
 
-// advertised returns the address at which clients reach this member's API.
-func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
+// advertisedAPI returns the address at which clients reach this member's API.
+func (s *Server) advertisedAPI() string { return s.advertisedAddr(s.APIAddr()) }
 
 // advertisedHTTP returns the address at which clients reach this member's HTTP port.
-func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
+func (s *Server) advertisedHTTP() string { return s.advertisedAddr(s.HTTPAddr()) }
 
-// advertise returns the address that others should dial to reach a listener at addr. The host is
-// AdvertiseHost if that is set. Otherwise a wildcard host such as 0.0.0.0, which others cannot dial
-// and no certificate lists, is replaced by the host of this member's Raft address, if it has one.
-func (s *Server) advertise(addr string) string {
+// advertisedAddr returns the address that others should dial to reach a listener at addr. The host
+// is AdvertiseHost if that is set. Otherwise a wildcard host such as 0.0.0.0, which others cannot
+// dial and no certificate lists, is replaced by the host of this member's Raft address, if it has
+// one.
+func (s *Server) advertisedAddr(addr string) string {
 	listening, port, err := net.SplitHostPort(addr)
 	host := s.cfg.AdvertiseHost
 	if host == "" && net.ParseIP(listening).IsUnspecified() {
@@ -128,8 +129,8 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 		leaderAPI:    s.cfg.Node.LeaderAPI,
 		forward:      s.forward,
 		timeline:     s.cfg.Node.Timeline,
-		long:         members.NewLongCalls(s.cfg.concurrency.long),
-		short:        s.shortCalls,
+		longCalls:    members.NewLongCalls(s.cfg.concurrency.longPerConn),
+		shortCalls:   s.shortCalls,
 		guard:        s.guard,
 		port:         port,
 		budget:       s.budget,
@@ -138,9 +139,9 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 	}
 }
 
-// bareGRPC returns a gRPC server with the services that clients call, directly or through a
+// newBaseGRPC returns a gRPC server with the services that clients call, directly or through a
 // forwarding member.
-func (s *Server) bareGRPC(interceptor *interceptor, more ...grpc.ServerOption) registrar {
+func (s *Server) newBaseGRPC(interceptor *interceptor, more ...grpc.ServerOption) registrar {
 	options := append(more,
 		grpc.ForceServerCodecV2(newResponseCodec()),
 		grpc.UnaryInterceptor(interceptor.unary),
@@ -182,7 +183,7 @@ func (s *Server) registerServices(server registrar) {
 	pb.RegisterClusterServiceServer(server, &clusterService{
 		node:      cfg.Node,
 		version:   cfg.Version,
-		api:       s.advertised(),
+		api:       s.advertisedAPI(),
 		http:      s.advertisedHTTP(),
 		now:       cfg.Now,
 		agreedNow: cfg.AgreedNow,
@@ -215,7 +216,8 @@ func (s *Server) registerServices(server registrar) {
 	})
 	pb.RegisterQuotaServiceServer(server, &quotaService{node: cfg.Node})
 	pb.RegisterActivityServiceServer(server, s.activity)
-	externalscaler.RegisterExternalScalerServer(server, scaler.New(cfg.Node, s.guard, s.watch.Within))
+	scalerService := scaler.New(cfg.Node, s.guard, s.watch.Within)
+	externalscaler.RegisterExternalScalerServer(server, scalerService)
 	pb.RegisterOutputServiceServer(server, s.output)
 	pb.RegisterMaintenanceServiceServer(server, &maintenanceService{
 		node:  cfg.Node,
@@ -267,23 +269,22 @@ type interceptor struct {
 	log     *slog.Logger
 	now     func() time.Time
 
-	leaderAPI func() string      // returns the leader's API address
-	forward   *members.Forwarder // forwards requests to the leader
-	timeline  func() uint64      // returns this member's current timeline
-	long      *members.LongCalls // limits the long requests of each connection
-	short     *teamCalls         // limits the short requests of callers with only some queues
-	guard     *access.Guard      // authenticates and authorizes callers
-	port      access.Port        // whether this server is for clients or for members
-	budget    *intake.Budget     // limits the memory of requests
-	reword    rewording          // applies Config.Reword
+	leaderAPI  func() string      // returns the leader's API address
+	forward    *members.Forwarder // forwards requests to the leader
+	timeline   func() uint64      // returns this member's current timeline
+	longCalls  *members.LongCalls // limits the long requests of each connection
+	shortCalls *teamCalls         // limits the short requests of callers with only some queues
+	guard      *access.Guard      // authenticates and authorizes callers
+	port       access.Port        // whether this server is for clients or for members
+	budget     *intake.Budget     // limits the memory of requests
+	reword     rewording          // applies Config.Reword
 
 	// checkCluster refuses most methods if this server may have started a second cluster by
 	// accident.
 	checkCluster func(method string) error
 
-	// authenticating counts the requests that wait for authentication.
-	// reflecting counts the open streams of the reflection service.
-	authenticating, reflecting atomic.Int32
+	authenticating atomic.Int32 // requests that wait for authentication
+	reflecting     atomic.Int32 // open streams of the reflection service
 }
 
 // unary intercepts a unary request.
@@ -312,12 +313,12 @@ func (i *interceptor) unary(
 
 		if members.IsLong(info.FullMethod, req) {
 			var end func()
-			if end, err = i.long.Begin(ctx, info.FullMethod); err != nil {
+			if end, err = i.longCalls.Begin(ctx, info.FullMethod); err != nil {
 				return
 			}
 			defer end()
 		} else {
-			handler = i.short.limited(info.FullMethod, handler)
+			handler = i.shortCalls.limited(info.FullMethod, handler)
 		}
 
 		// The forwarder either sends the request to the leader or calls guarded on this member. The
@@ -364,7 +365,7 @@ func (i *interceptor) stream(
 		limited = checkedStream{limited, info.FullMethod, i.checkCluster}
 
 		var end func()
-		if end, err = i.long.Begin(stream.Context(), info.FullMethod); err != nil {
+		if end, err = i.longCalls.Begin(stream.Context(), info.FullMethod); err != nil {
 			return
 		}
 		defer end()

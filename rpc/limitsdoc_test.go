@@ -51,7 +51,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| waiting WaitTask and Lease requests per member | %s each, and at most one per %d KiB of the memory limit;",
 			thousands(r.waiting), memoryPerCall>>10),
 		fmt.Sprintf("| other concurrent requests of teams per member | one per %d KiB of the memory limit,", memoryPerCall>>10),
-		fmt.Sprintf("| concurrent requests per connection | %s, of which %s may wait or stream", thousands(r.streams), thousands(r.long)),
+		fmt.Sprintf("| concurrent requests per connection | %s, of which %s may wait or stream", thousands(r.streams), thousands(r.longPerConn)),
 		fmt.Sprintf("| Finished workflows | 24 h | %s or %d MiB |", thousands(task.MaxFinished), task.MaxFinishedBytes>>20),
 		fmt.Sprintf("| Finished batches | 24 h | %s or %d MiB |", thousands(task.MaxFinished), task.MaxFinishedBytes>>20),
 	} {

@@ -16,7 +16,7 @@ import (
 func TestLongCallsOfOneTeamLeaveRoomForAnother(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		const limit = 2
-		group, root := startGuarded(t, 1, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: limit, http: limit, perLane: 100}))
+		group, root := startGuarded(t, 1, withConcurrency(concurrencyLimits{streams: 100, longPerConn: 100, waiting: limit, longHTTP: limit, forwardedPerConn: 100}))
 		m := group[0]
 		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()

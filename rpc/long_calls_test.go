@@ -32,7 +32,7 @@ func (m *member) short(what, id string) {
 // one succeeds.
 func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, withConcurrency(concurrencyLimits{streams: 5, long: 4, waiting: 100, http: 100, perLane: 100}))
+		m := start(t, withConcurrency(concurrencyLimits{streams: 5, longPerConn: 4, waiting: 100, longHTTP: 100, forwardedPerConn: 100}))
 		id, session := m.Enqueue(rpctest.Some(1, "q")...)[0], m.Session("idle")
 		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()
@@ -93,7 +93,7 @@ func TestLongCallsAreLimitedPerConnection(t *testing.T) {
 // TestLongCallsAreLimitedOverHTTP checks the same limits for the gateway, whose requests share its in-process connections.
 func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 3, http: 5, perLane: 2}))
+		m := start(t, withConcurrency(concurrencyLimits{streams: 2, longPerConn: 2, waiting: 3, longHTTP: 5, forwardedPerConn: 2}))
 		id, session := m.Enqueue(rpctest.Some(1, "q")...)[0], m.Session("idle")
 		ctx, cancel := context.WithCancel(m.Ctx())
 		defer cancel()
@@ -141,7 +141,7 @@ func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
 // limit for one connection.
 func TestForwardedLongCallsDoNotBlockShortOnes(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 100, http: 100, perLane: 2}))
+		group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, longPerConn: 2, waiting: 100, longHTTP: 100, forwardedPerConn: 2}))
 		lead, follower := group[0], group[1]
 		id := follower.Enqueue(rpctest.Some(1, "q")...)[0]
 		ctx, cancel := context.WithCancel(lead.Ctx())
@@ -160,7 +160,7 @@ func TestForwardedLongCallsDoNotBlockShortOnes(t *testing.T) {
 // A Lease request that is refused because too many are waiting leases no task, even if it has a request ID.
 func TestRefusedLeaseTakesNoTask(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: 1, http: 100, perLane: 100}))
+		m := start(t, withConcurrency(concurrencyLimits{streams: 100, longPerConn: 100, waiting: 1, longHTTP: 100, forwardedPerConn: 100}))
 		waiting := m.LeaseLater(&pb.LeaseRequest{SessionId: m.Session("idle"), WaitSeconds: 60})
 		m.Until("the first request waits", func() bool { return m.WorkService.Stats().Takers == 1 })
 		m.Enqueue(rpctest.Some(1, "q")...)
@@ -180,7 +180,7 @@ func TestRefusedLeaseTakesNoTask(t *testing.T) {
 
 func TestCheckpointIsReturnedWhenNoMoreRequestsMayWait(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: 1, http: 100, perLane: 100}))
+		m := start(t, withConcurrency(concurrencyLimits{streams: 100, longPerConn: 100, waiting: 1, longHTTP: 100, forwardedPerConn: 100}))
 		id := m.Enqueue(rpctest.Some(1, "q")...)[0]
 		l, ends := m.LeaseNext(m.Session("q")), m.WaitFor(&pb.WaitTaskRequest{Id: id, WaitSeconds: 60})
 		m.ExpectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", "too_many_waiters")

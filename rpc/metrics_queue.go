@@ -64,14 +64,20 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 
-	const step = 500
+	const queuesPerRead = 500
 	var meters []task.QueueMeter
 	var sessions []task.Session
 	c.node.Machine(func(m *task.Machine) { sessions = m.Sessions() })
 
 	// MeterQueues returns the queue number from which to continue, or 0 after the last queue.
-	for from, more := uint32(0), true; more; more = from != 0 {
-		c.node.Machine(func(m *task.Machine) { meters, from = m.MeterQueues(meters, from, step) })
+	var from uint32
+	for {
+		c.node.Machine(func(m *task.Machine) {
+			meters, from = m.MeterQueues(meters, from, queuesPerRead)
+		})
+		if from == 0 {
+			break
+		}
 	}
 
 	running := uint64(0)
@@ -88,11 +94,11 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 
 	now := c.now()
 	for batch := range slices.Chunk(samples, diagnosis.ExaminedAtOnce) {
-		c.examine(batch, now)
+		c.addHealth(batch, now)
 	}
 
 	c.mu.Lock()
-	samples = c.labels.apply(samples)
+	samples = c.labels.assign(samples)
 	c.mu.Unlock()
 
 	for i := range samples {
@@ -102,12 +108,13 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
-// examine adds to each sample the queue's verdict (the word for its health), its symptoms (signs of
-// failing or hung tasks and of open circuit breakers) and the time since which a task has been due.
-// A queue that cannot be read gets no verdict.
-func (c *queueCollector) examine(samples []queueSample, now time.Time) {
+// addHealth adds to each sample the queue's verdict (the word for its health), its symptoms (signs
+// of failing or hung tasks and of open circuit breakers) and the time since which a task has been
+// due. A queue that cannot be read gets no verdict.
+func (c *queueCollector) addHealth(samples []queueSample, now time.Time) {
 	_ = c.node.Read(context.Background(), true /* stale */, func(view *raftfsm.View) error {
-		exam := diagnosis.NewExaminer(view, c.node.Sessions(), now, func(string) bool { return false })
+		readsNoQueue := func(string) bool { return false }
+		exam := diagnosis.NewExaminer(view, c.node.Sessions(), now, readsNoQueue)
 		for i := range samples {
 			sample := &samples[i]
 			queue, ok := view.Queue(sample.Name)
@@ -155,27 +162,38 @@ type queueSample struct {
 //
 // A Prometheus counter must never decrease, but a plain sum over the unlabelled queues would when
 // one of them gains a label. The counters of otherQueues therefore accumulate only the increases
-// that occur while a queue has no label.
+// that occur while a queue has no label. For example, with a limit of 1:
+//
+//	scrape   total of a   total of b   has the label   plain sum   exported as _other
+//	1        100          40           a               40          40
+//	2        110          45           a               45          45
+//	3        112          90           b               112         47
+//	4        200          91           a               91          48
 type queueLabels struct {
 	limit int
 
-	// named has the numbers of the queues with their own label. It is nil until the limit is first
+	// labelled has the numbers of the queues with their own label. It is nil until the limit is first
 	// exceeded.
-	named map[uint32]bool
+	labelled map[uint32]bool
 
-	// last has every queue's totals at the previous scrape, by queue number.
-	last map[uint32]task.QueueTotals
+	// previousTotals has every queue's totals at the previous scrape, by queue number.
+	previousTotals map[uint32]task.QueueTotals
 
-	// other has the totals that are exported under otherQueues.
-	other task.QueueTotals
+	// otherTotals has the totals that are exported under otherQueues.
+	otherTotals task.QueueTotals
 }
 
-// apply returns the samples to export: those with their own label, and one for the rest if the
+// assign returns the samples to export: those with their own label, and one for the rest if the
 // limit has ever been exceeded. It sorts its argument in place.
-func (l *queueLabels) apply(all []queueSample) []queueSample {
-	if len(all) <= l.limit && l.named == nil {
+func (l *queueLabels) assign(all []queueSample) []queueSample {
+	if len(all) <= l.limit && l.labelled == nil {
 		return all
 	}
+
+	const (
+		stuckRank   = 1 << 63
+		warningRank = 1 << 62
+	)
 
 	// A queue's rank is its number of live and recently finished tasks, doubled if it already has a
 	// label. The top two bits put stuck queues first, and then those with a warning.
@@ -184,13 +202,13 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		for _, live := range sample.Live {
 			rank += live
 		}
-		if l.named[sample.Number] {
+		if l.labelled[sample.Number] {
 			rank *= 2
 		}
 		if sample.stuck { // without a label, the alert could not name the stuck queue
-			rank |= 1 << 63
+			rank |= stuckRank
 		} else if sample.symptoms.Warns() {
-			rank |= 1 << 62
+			rank |= warningRank
 		}
 		return rank
 	}
@@ -212,14 +230,14 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		}
 
 		// Add only the increase of this queue's counters since the previous scrape.
-		before := l.last[sample.Number]
-		l.other.Add(&sample.QueueTotals, &before)
+		before := l.previousTotals[sample.Number]
+		l.otherTotals.Add(&sample.QueueTotals, &before)
 		others.merge(sample)
 	}
 
-	l.named = named
-	l.last = last
-	rest.QueueTotals = l.other
+	l.labelled = named
+	l.previousTotals = last
+	rest.QueueTotals = l.otherTotals
 	return append(all[:own:own], others)
 }
 
@@ -245,7 +263,8 @@ func (o *queueSample) merge(other *queueSample) {
 	o.symptoms.KnowsFailures = o.symptoms.KnowsFailures || other.symptoms.KnowsFailures
 
 	// A queue with only held tasks, or none, needs no worker and has no task that waits for one.
-	if other.Live[task.Pending] == other.Held {
+	needsWorker := other.Live[task.Pending] != other.Held
+	if !needsWorker {
 		return
 	}
 	o.OldestAt = earliest(o.OldestAt, other.OldestAt)
@@ -350,7 +369,12 @@ var gaugeStates = []task.State{
 
 // collect exports the metrics of one sample.
 func (d *queueDescs) collect(ch chan<- prometheus.Metric, sample *queueSample, now time.Time) {
-	show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
+	show := func(
+		desc *prometheus.Desc,
+		kind prometheus.ValueType,
+		value float64,
+		labels ...string,
+	) {
 		labels = append([]string{sample.Name}, labels...)
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
@@ -391,12 +415,17 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, sample *queueSample, n
 	show(d.enqueued, prometheus.CounterValue, float64(sample.Enqueued))
 	show(d.completed, prometheus.CounterValue, float64(sample.Completed))
 	show(d.failed, prometheus.CounterValue, float64(sample.Failures))
-	histogram(ch, d.waited, &sample.Waited, sample.Name)
-	histogram(ch, d.ran, &sample.Ran, sample.Name)
+	exportHistogram(ch, d.waited, &sample.Waited, sample.Name)
+	exportHistogram(ch, d.ran, &sample.Ran, sample.Name)
 }
 
-// histogram exports a queue's timing, unless it is empty.
-func histogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, timing *task.Timing, queue string) {
+// exportHistogram exports a queue's timing, unless it is empty.
+func exportHistogram(
+	ch chan<- prometheus.Metric,
+	desc *prometheus.Desc,
+	timing *task.Timing,
+	queue string,
+) {
 	if timing.Count() > 0 {
 		ch <- newHistogram(desc, timing, queue)
 	}

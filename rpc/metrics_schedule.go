@@ -27,7 +27,13 @@ const maxScheduleGroups = 1000
 // Prometheus alerting rules raise a separate alert for each label, which constrains how labels may
 // move. An alerting schedule keeps its label, because losing it would resolve the alert while the
 // schedule still fails. A schedule that had no label during its problem gets none while it is
-// recovering, because the end of an outage would otherwise fire new alerts.
+// recovering, because the end of an outage would otherwise fire new alerts. For example, with a
+// limit of 1:
+//
+//	scrape   schedule a            schedule b             has the label
+//	1        fails                 healthy                a
+//	2        fails                 fails                  a; b counts as _other
+//	3        no longer alerting    recovered, alerting    a; b counts as _other
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
@@ -91,8 +97,8 @@ func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// namedHealth is a schedule that may get its own label.
-type namedHealth struct {
+// labelCandidate is a schedule that may get its own label.
+type labelCandidate struct {
 	id          task.ID
 	name, queue string
 	*diagnosis.ScheduleReport
@@ -110,11 +116,11 @@ type scheduleScrape struct {
 	totals   map[string]int   // by verdict
 
 	// The candidates for a label, in their order of precedence. Each list has at most limit entries.
-	kept         []namedHealth // alerting, and had a label while alerting at the previous scrape
-	unhealthy    []namedHealth // alerting, with a current problem
-	ended        []namedHealth // newly alerting, for a problem that has already ended
-	acknowledged []namedHealth // unhealthy, but not alerting
-	others       []namedHealth // neither unhealthy nor alerting
+	kept         []labelCandidate // alerting, and had a label while alerting at the previous scrape
+	unhealthy    []labelCandidate // alerting, with a current problem
+	ended        []labelCandidate // newly alerting, for a problem that has already ended
+	acknowledged []labelCandidate // unhealthy, but not alerting
+	healthy      []labelCandidate // neither unhealthy nor alerting
 
 	// A schedule counts as unlabelled until assignLabels gives it a label.
 	unlabelledUnhealthy float64
@@ -139,7 +145,7 @@ func (s *scheduleScrape) add(
 	}
 
 	hadLabel, wasAlerting := s.previous[schedule.ID]
-	list := &s.others
+	list := &s.healthy
 	switch {
 	case alerting && hadLabel:
 		list = &s.kept
@@ -153,14 +159,14 @@ func (s *scheduleScrape) add(
 		list = &s.acknowledged
 	}
 	if len(*list) < s.limit {
-		*list = append(*list, namedHealth{schedule.ID, schedule.Name, queue, report, alerting})
+		*list = append(*list, labelCandidate{schedule.ID, schedule.Name, queue, report, alerting})
 	}
 }
 
 // assignLabels returns the schedules that get their own label, and removes them from the counts of
 // those without one.
-func (s *scheduleScrape) assignLabels() []namedHealth {
-	candidates := slices.Concat(s.kept, s.unhealthy, s.ended, s.acknowledged, s.others)
+func (s *scheduleScrape) assignLabels() []labelCandidate {
+	candidates := slices.Concat(s.kept, s.unhealthy, s.ended, s.acknowledged, s.healthy)
 	labelled := candidates[:min(len(candidates), s.limit)]
 	for _, health := range labelled {
 		s.unlabelledUnhealthy -= oneIf(health.GetUnhealthy())
@@ -204,8 +210,11 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(c.unhealthy, oneIf(health.GetUnhealthy()), health.name)
 		gauge(c.alerting, oneIf(health.alerting), health.name)
 		gauge(c.verdict, 1, health.name, health.GetVerdict())
-		gauge(c.lastRun, float64(health.GetLastRun().GetNominalAt().GetSeconds()), health.name)
-		gauge(c.lastSuccess, float64(health.GetLastSuccess().GetEndedAt().GetSeconds()), health.name)
+
+		lastRunAt := health.GetLastRun().GetNominalAt()
+		gauge(c.lastRun, float64(lastRunAt.GetSeconds()), health.name)
+		lastSuccessAt := health.GetLastSuccess().GetEndedAt()
+		gauge(c.lastSuccess, float64(lastSuccessAt.GetSeconds()), health.name)
 		gauge(c.duration, health.GetLastRun().GetDurationSeconds(), health.name)
 		gauge(c.slow, oneIf(health.GetSlow()), health.name)
 	}

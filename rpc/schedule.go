@@ -31,8 +31,8 @@ type scheduleService struct {
 	now    func() time.Time
 	waits  *diagnosis.Waits
 
-	// nameLocks serializes the commands on each schedule; change gives the reason. It is indexed by
-	// the hash of a schedule's name.
+	// nameLocks serializes the commands on each schedule; proposeChange gives the reason. It is
+	// indexed by the hash of a schedule's name.
 	nameLocks [256]longlock.Mutex
 }
 
@@ -60,13 +60,16 @@ func (s *scheduleService) PutSchedule(
 		return nil, err
 	}
 
-	now, err := s.clock(ctx)
+	now, err := s.tickSearchStart(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	// A tick has no caller to authorize, so a restricted caller's debouncing templates are marked
-	// as scoped here.
+	// A template is the task that a tick enqueues. If it debounces, it replaces the payload of an
+	// existing task, whose failure handler may be in a queue that this caller may not use. A tick has
+	// no caller to authorize, so the templates of a restricted caller get NewTask.Scoped here. With
+	// that flag, a tick leaves the existing task unchanged if the template does not name its
+	// handler's queue.
 	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 
@@ -98,10 +101,10 @@ func (s *scheduleService) PutSchedule(
 		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 	}
 
-	if err := s.store(ctx, cmd, req.GetRequestId()); err != nil {
+	if err := s.proposeIfChanged(ctx, cmd, req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	out, err := s.read(ctx, req.GetName(), false /* stale */)
+	out, err := s.describeSchedule(ctx, req.GetName(), false /* stale */)
 	if err != nil {
 		return nil, err
 	}
@@ -109,9 +112,13 @@ func (s *scheduleService) PutSchedule(
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 }
 
-// store proposes a schedule unless it is unchanged. Programs declare their schedules at every
-// start, which must succeed even if the cluster is too full to accept a write.
-func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requestID string) error {
+// proposeIfChanged proposes a schedule unless it is unchanged. Programs declare their schedules at
+// every start, which must succeed even if the cluster is too full to accept a write.
+func (s *scheduleService) proposeIfChanged(
+	ctx context.Context,
+	cmd *task.PutSchedule,
+	requestID string,
+) error {
 	request := &task.Request{ID: requestID, Command: cmd}
 	if err := node.Scope(ctx, s.node, request); err != nil {
 		return err
@@ -137,7 +144,7 @@ func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requ
 	if cmd.Offset, err = s.offsetOfDueTick(ctx, cmd); err != nil {
 		return err
 	}
-	_, err = s.change(ctx, cmd.Name, requestID, cmd)
+	_, err = s.proposeChange(ctx, cmd.Name, requestID, cmd)
 	return err
 }
 
@@ -173,9 +180,10 @@ func (s *scheduleService) checkTicks(
 		return false, nil
 	}
 
-	stored, err := s.schedule(ctx, cmd.Name, false /* stale */)
+	stored, err := s.storedSchedule(ctx, cmd.Name, false /* stale */)
 	exists := err == nil
-	if _, missing := errors.AsType[*fault.Schedule](err); !exists && !missing {
+	_, missing := errors.AsType[*fault.Schedule](err)
+	if !exists && !missing {
 		return false, err
 	}
 	if exists && stored.Spec == cmd.Spec {
@@ -200,9 +208,9 @@ func (s *scheduleService) checkTicks(
 		"spec.end_at is before the first tick: the schedule would never fire%s", remedy)
 }
 
-// clock returns the time after which to look for ticks: the current time or the time that the log
-// last recorded, whichever is later.
-func (s *scheduleService) clock(ctx context.Context) (now task.Time, err error) {
+// tickSearchStart returns the time after which to look for ticks: the current time or the time that
+// the log last recorded, whichever is later.
+func (s *scheduleService) tickSearchStart(ctx context.Context) (now task.Time, err error) {
 	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
 		return nil
@@ -216,20 +224,25 @@ func (s *scheduleService) GetSchedule(
 	req *pb.GetScheduleRequest,
 ) (*pb.GetScheduleResponse, error) {
 	lag := node.Lag(s.node, req)
-	out, err := s.read(ctx, req.GetName(), req.GetStale())
+	out, err := s.describeSchedule(ctx, req.GetName(), req.GetStale())
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetScheduleResponse{Schedule: out, Lag: lag}, nil
 }
 
-// read returns a schedule with the times at which it fires next.
-func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*pb.Schedule, error) {
+// describeSchedule returns a schedule for a response, with its health and the times at which it
+// fires next.
+func (s *scheduleService) describeSchedule(
+	ctx context.Context,
+	name string,
+	stale bool,
+) (*pb.Schedule, error) {
 	var stored task.Schedule
 	var health *pb.ScheduleHealth
-	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
+	err := s.withSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
 		stored = *found
-		health = s.examiner(ctx, view).Schedule(found, s.waits).ScheduleHealth
+		health = s.newExaminer(ctx, view).Schedule(found, s.waits).ScheduleHealth
 	})
 	if err != nil {
 		return nil, err
@@ -244,18 +257,20 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 	return out, nil
 }
 
-// schedule returns a copy of a stored schedule.
-func (s *scheduleService) schedule(
+// storedSchedule returns a copy of a stored schedule.
+func (s *scheduleService) storedSchedule(
 	ctx context.Context,
 	name string,
 	stale bool,
 ) (out task.Schedule, err error) {
-	err = s.readSchedule(ctx, name, stale, func(_ *raftfsm.View, found *task.Schedule) { out = *found })
+	err = s.withSchedule(ctx, name, stale, func(_ *raftfsm.View, found *task.Schedule) {
+		out = *found
+	})
 	return out, err
 }
 
-// readSchedule authorizes the request, and calls fn with the schedule and the view that it is from.
-func (s *scheduleService) readSchedule(
+// withSchedule authorizes the request, and calls fn with the schedule and the view that it is from.
+func (s *scheduleService) withSchedule(
 	ctx context.Context,
 	name string,
 	stale bool,
@@ -270,19 +285,19 @@ func (s *scheduleService) readSchedule(
 		}
 		found, ok := v.Schedule(name)
 		if !ok {
-			return noSchedule(name)
+			return noScheduleError(name)
 		}
 		fn(v, &found)
 		return nil
 	})
 }
 
-// examiner returns an Examiner that quotes only the errors that the caller may read.
-func (s *scheduleService) examiner(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
+// newExaminer returns an Examiner that quotes only the errors that the caller may read.
+func (s *scheduleService) newExaminer(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
 	return diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
 }
 
-func noSchedule(name string) error {
+func noScheduleError(name string) error {
 	return &fault.Schedule{Name: name, Code: task.NoSuchSchedule}
 }
 
@@ -318,12 +333,15 @@ func (s *scheduleService) ListSchedules(
 		stale: req.GetStale(),
 		step:  diagnosis.ExaminedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
-			examiner = s.examiner(ctx, v)
+			examiner = s.newExaminer(ctx, v)
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Schedule) (bool, error) {
-			if !permit.From(ctx).Covers(item.Queues()...) || (req.GetPaused() && !item.Paused) {
+			if !permit.From(ctx).Covers(item.Queues()...) {
+				return false, nil
+			}
+			if req.GetPaused() && !item.Paused {
 				return false, nil
 			}
 			health = examiner.Schedule(item, s.waits).ScheduleHealth
@@ -355,7 +373,8 @@ func (s *scheduleService) PauseSchedule(
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	if err := message.CheckLength("", "reason", req.GetReason(), task.MaxScheduleReason); err != nil {
+	err := message.CheckLength("", "reason", req.GetReason(), task.MaxScheduleReason)
+	if err != nil {
 		return nil, err
 	}
 
@@ -364,7 +383,7 @@ func (s *scheduleService) PauseSchedule(
 	// The command has no field for the reason. The schedule takes the reason from the audit note
 	// that is proposed with the command.
 	cmd := &task.SetSchedulePaused{Name: req.GetName(), Paused: true}
-	if _, err := s.change(ctx, req.GetName(), req.GetRequestId(), cmd); err != nil {
+	if _, err := s.proposeChange(ctx, req.GetName(), req.GetRequestId(), cmd); err != nil {
 		return nil, err
 	}
 	return &pb.PauseScheduleResponse{Warning: s.pauseWarning(ctx, req.GetName(), earlier)}, nil
@@ -382,11 +401,11 @@ func (s *scheduleService) ResumeSchedule(
 	// The next tick is computed from the stored schedule. If the schedule changes before the
 	// command is applied, the state machine returns ResolveAgain, and the tick is computed again.
 	for round := 1; ; round++ {
-		cmd, err := s.resume(ctx, req.GetName())
+		cmd, err := s.resumeCommand(ctx, req.GetName())
 		if err != nil {
 			return nil, err
 		}
-		result, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
+		result, err := s.proposeChange(ctx, cmd.Name, req.GetRequestId(), cmd)
 		if result.Code != task.ResolveAgain {
 			return &pb.ResumeScheduleResponse{}, err
 		}
@@ -397,9 +416,12 @@ func (s *scheduleService) ResumeSchedule(
 	}
 }
 
-// resume returns the command that resumes a schedule at its first future tick.
-func (s *scheduleService) resume(ctx context.Context, name string) (*task.SetSchedulePaused, error) {
-	stored, err := s.schedule(ctx, name, false /* stale */)
+// resumeCommand returns the command that resumes a schedule at its first future tick.
+func (s *scheduleService) resumeCommand(
+	ctx context.Context,
+	name string,
+) (*task.SetSchedulePaused, error) {
+	stored, err := s.storedSchedule(ctx, name, false /* stale */)
 	if err != nil {
 		return nil, err
 	}
@@ -408,7 +430,7 @@ func (s *scheduleService) resume(ctx context.Context, name string) (*task.SetSch
 		return nil, specError(err)
 	}
 
-	now, err := s.clock(ctx)
+	now, err := s.tickSearchStart(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -429,16 +451,16 @@ func (s *scheduleService) DeleteSchedule(
 		return nil, err
 	}
 	cmd := &task.DeleteSchedule{Name: req.GetName()}
-	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), cmd)
+	_, err := s.proposeChange(ctx, req.GetName(), req.GetRequestId(), cmd)
 	return &pb.DeleteScheduleResponse{}, err
 }
 
-// change proposes a command on one schedule. If the schedule does not exist, the error includes its
-// name.
+// proposeChange proposes a command on one schedule. If the schedule does not exist, the error
+// includes its name.
 //
 // Commands on the same name are serialized. Otherwise a command that was authorized while the name
 // was unused could be applied to a schedule that another team has created in the meantime.
-func (s *scheduleService) change(
+func (s *scheduleService) proposeChange(
 	ctx context.Context,
 	name, requestID string,
 	cmd task.Command,
@@ -449,7 +471,7 @@ func (s *scheduleService) change(
 
 	result, err := node.Propose(ctx, s.node, node.Once(requestID, cmd), false /* urgent */)
 	if result.Code == task.NoSuchSchedule {
-		return result, noSchedule(name)
+		return result, noScheduleError(name)
 	}
 	return result, err
 }
@@ -470,14 +492,15 @@ func (s *scheduleService) ListScheduleHistory(
 			return false, err
 		}
 
-		// The ledger is the schedule's record of its ticks. at.a is the sequence number of the last
-		// entry that was returned.
-		entries, ok := v.ScheduleLedger(name, at.a, limit)
+		// The ledger is the schedule's record of its ticks. It is read newest first, and the cursor
+		// holds the sequence number of the last entry that was returned, or 0 on the first page.
+		lastSequence := &at.a
+		entries, ok := v.ScheduleLedger(name, *lastSequence, limit)
 		if !ok {
-			return false, noSchedule(name)
+			return false, noScheduleError(name)
 		}
 
-		examiner := s.examiner(ctx, v)
+		examiner := s.newExaminer(ctx, v)
 		for _, entry := range entries {
 			tick := message.ViewTick(name, &entry)
 			firedOneTask := entry.Outcome == task.TickFired && entry.Group == task.NoGroup
@@ -486,14 +509,15 @@ func (s *scheduleService) ListScheduleHistory(
 				tick.Message = strings.TrimSuffix(cause+"; "+tick.Message, "; ")
 			}
 			out.Ticks = append(out.Ticks, tick)
-			at.a = entry.Sequence
+			*lastSequence = entry.Sequence
 		}
 		return len(entries) == limit, nil
 	}
 
 	var err error
 	query := queryHash(nil, name)
-	out.NextCursor, err = readPage(ctx, s.node, req, listScheduleHistory, query, req.GetStale(), addTicks)
+	stale := req.GetStale()
+	out.NextCursor, err = readPage(ctx, s.node, req, listScheduleHistory, query, stale, addTicks)
 	if err != nil {
 		return nil, err
 	}
@@ -514,12 +538,12 @@ func (s *scheduleService) TriggerSchedule(
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		stored, ok := v.Schedule(cmd.Name)
 		if !ok {
-			return nil // change reports the missing schedule
+			return nil // proposeChange reports the missing schedule
 		}
 		now := max(s.now().UnixMicro(), v.Now())
 		cmd.Offset = cron.Offset(&stored.Spec, now, v.FeatureLevel())
 		if permit.From(ctx).Covers(stored.Queues()...) {
-			out.FailedRuns = s.examiner(ctx, v).FailedRuns(&stored)
+			out.FailedRuns = s.newExaminer(ctx, v).FailedRuns(&stored)
 		}
 		return nil
 	})
@@ -527,7 +551,7 @@ func (s *scheduleService) TriggerSchedule(
 		return nil, err
 	}
 
-	result, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
+	result, err := s.proposeChange(ctx, cmd.Name, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -542,10 +566,10 @@ func (s *scheduleService) TriggerSchedule(
 	case item.ID == 0: // no run was created yet
 		out.Queued = true
 	default:
-		// item.Other says whether the run is a task, a workflow or a batch, and each has its own
-		// field.
-		field := message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId)
-		*field = item.ID.String()
+		// The run is a task, a workflow or a batch, and the response has an ID field for each kind.
+		runKind := task.GroupKind(item.Other)
+		runID := message.IDField(runKind, &out.TaskId, &out.WorkflowId, &out.BatchId)
+		*runID = item.ID.String()
 	}
 	return out, nil
 }

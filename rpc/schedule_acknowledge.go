@@ -27,7 +27,7 @@ func (s *scheduleService) AcknowledgeSchedule(ctx context.Context, req *pb.Ackno
 	if seen == 0 {
 		return nil, fault.Invalid("seen_at is required: the latest_problem_at of the schedule's health")
 	}
-	schedule, err := s.read(ctx, req.GetName(), false)
+	schedule, err := s.describeSchedule(ctx, req.GetName(), false)
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +39,6 @@ func (s *scheduleService) AcknowledgeSchedule(ctx context.Context, req *pb.Ackno
 		return nil, fault.New(codes.FailedPrecondition, "failed_again",
 			"schedule %q has a newer problem than the one that you saw: look at it, then acknowledge it again", cmd.Name)
 	}
-	_, err = s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
+	_, err = s.proposeChange(ctx, cmd.Name, req.GetRequestId(), cmd)
 	return &pb.AcknowledgeScheduleResponse{}, err
 }

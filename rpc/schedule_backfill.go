@@ -23,13 +23,13 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	now, err := s.clock(ctx)
+	now, err := s.tickSearchStart(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var v task.Schedule
 	var history firedTicks
-	err = s.readSchedule(ctx, req.GetName(), false, func(view *raftfsm.View, found *task.Schedule) {
+	err = s.withSchedule(ctx, req.GetName(), false, func(view *raftfsm.View, found *task.Schedule) {
 		v, history = *found, readFiredTicks(view, found, now)
 	})
 	if err != nil {
@@ -56,7 +56,7 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 			cmd.Offsets = append(cmd.Offsets, cron.Offset(&v.Spec, n, task.LevelScheduleCalendar))
 		}
 	}
-	res, err := s.change(ctx, v.Name, req.GetRequestId(), cmd)
+	res, err := s.proposeChange(ctx, v.Name, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ import (
 
 // putWarnings returns the warnings about a schedule's earlier runs. It gives the same result before and after cmd is applied.
 func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
-	_ = s.readSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
+	_ = s.withSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !v.HasSchedule(cmd) {
 			schedule.Spec = cmd.Spec
 			schedule.Policy = cmd.Policy
@@ -27,7 +27,7 @@ func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule
 			schedule.Paused = schedule.Paused || cmd.Paused
 			schedule.UpdatedAt = v.Now()
 		}
-		warnings = s.examiner(ctx, v).Leftovers(schedule)
+		warnings = s.newExaminer(ctx, v).Leftovers(schedule)
 	})
 	return warnings
 }
@@ -35,7 +35,7 @@ func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule
 // earlierPause describes the pause that a schedule has before a request pauses it, or returns "". Unlike the other reads, it confirms the
 // leadership, because a new leader may not have applied that pause yet.
 func (s *scheduleService) earlierPause(ctx context.Context, name string) (text string) {
-	_ = s.readSchedule(ctx, name, false, func(v *raftfsm.View, schedule *task.Schedule) {
+	_ = s.withSchedule(ctx, name, false, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !schedule.Paused {
 			return
 		}
@@ -53,8 +53,8 @@ func (s *scheduleService) pauseWarning(ctx context.Context, name, earlier string
 	if earlier != "" && !node.Replayed(ctx) { // A retry finds its own pause.
 		warnings = append(warnings, earlier)
 	}
-	_ = s.readSchedule(ctx, name, true, func(v *raftfsm.View, schedule *task.Schedule) {
-		if text := s.examiner(ctx, v).PauseWarning(schedule); text != "" {
+	_ = s.withSchedule(ctx, name, true, func(v *raftfsm.View, schedule *task.Schedule) {
+		if text := s.newExaminer(ctx, v).PauseWarning(schedule); text != "" {
 			warnings = append(warnings, text)
 		}
 	})

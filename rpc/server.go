@@ -37,6 +37,11 @@ import (
 // A request arrives at one of the listeners, is authenticated by the guard, and is then handled by
 // a service or forwarded to the leader. The HTTP server is a gateway: it translates each API
 // request to a call of the gRPC server, so both protocols have the same checks.
+//
+//	gRPC port ----------+
+//	HTTP port, gateway -+-> clients' gRPC server -+
+//	Dial, Socket -------+                         +-> interceptor -> service or leader
+//	other members --------> members' gRPC server -+
 type Server struct {
 	cfg     Config
 	metrics *metrics
@@ -72,9 +77,9 @@ type Server struct {
 	retired atomic.Bool // set by Retire, after which the member reports that it is not ready
 
 	apiListener, httpListener net.Listener
-	apiConns, httpConns       *boundedListener   // the connection limiters beneath the two listeners
-	inner                     *bufconn.Listener  // connects the gateway to the gRPC server in process
-	local                     inprocess.Listener // accepts the in-process connections of Dial
+	apiConns, httpConns       *boundedListener   // limit the connections of the two listeners
+	gatewayListener           *bufconn.Listener  // connects the gateway to grpc
+	dialListener              inprocess.Listener // accepts the connections of Dial
 }
 
 // New validates the configuration and listens on both ports. The caller must call Run to serve
@@ -89,7 +94,7 @@ func New(cfg Config) (*Server, error) {
 	// come the parts that admit requests. The guard needs the audit recorder, which needs the peers.
 	s := &Server{
 		cfg:    cfg,
-		peers:  members.NewPeers(cfg.Node, cfg.concurrency.perLane),
+		peers:  members.NewPeers(cfg.Node, cfg.concurrency.forwardedPerConn),
 		budget: intake.NewBudget(cfg.RequestMemory),
 	}
 	crowded := func() bool { return node.CrowdedByRecords(cfg.Node) }
@@ -122,7 +127,8 @@ func New(cfg Config) (*Server, error) {
 	diagnoser.Output = s.output
 	s.alerts = s.newAlertKeeper(diagnoser)
 
-	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
+	s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding)
+	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.forward.Logger = cfg.Logger
@@ -230,10 +236,10 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	return httpapi.New(httpapi.Config{
 		Node:         cfg.Node,
 		Guard:        s.guard,
-		Dial:         s.inner.DialContext,
+		Dial:         s.gatewayListener.DialContext,
 		Direct:       s.direct.call,
-		LongRequests: cfg.concurrency.http,
-		LongPerConn:  cfg.concurrency.perLane,
+		LongRequests: cfg.concurrency.longHTTP,
+		LongPerConn:  cfg.concurrency.forwardedPerConn,
 		Retired:      s.retired.Load,
 		CheckCluster: s.checkCluster,
 		Within:       s.watch.Within,
@@ -257,8 +263,9 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	})
 }
 
-// bound limits the number of a listener's open connections. A configured limit of 0 means no limit.
-func (s *Server) bound(listener net.Listener) *boundedListener {
+// limitConns limits the number of a listener's open connections. A configured limit of 0 means no
+// limit.
+func (s *Server) limitConns(listener net.Listener) *boundedListener {
 	if s.cfg.concurrency.conns == 0 {
 		return &boundedListener{Listener: listener, limit: math.MaxInt64}
 	}
@@ -274,19 +281,24 @@ func (s *Server) listen() (err error) {
 		return errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), s.apiListener.Close())
 	}
 
-	s.apiConns = s.bound(s.apiListener)
-	s.httpConns = s.bound(s.httpListener)
+	s.apiConns = s.limitConns(s.apiListener)
+	s.httpConns = s.limitConns(s.httpListener)
 	s.apiListener = s.apiConns // gRPC adds TLS itself
 	s.httpListener = s.cfg.Security.Listen(s.httpConns)
 
-	s.inner = bufconn.Listen(innerBuffer)
-	s.local = inprocess.NewListener()
+	s.gatewayListener = bufconn.Listen(gatewayBufferBytes)
+	s.dialListener = inprocess.NewListener()
 	return nil
 }
 
 // close releases the resources that New acquired.
 func (s *Server) close() error {
-	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close(), s.local.Close())
+	err := errors.Join(
+		s.apiListener.Close(),
+		s.httpListener.Close(),
+		s.gatewayListener.Close(),
+		s.dialListener.Close(),
+	)
 	if s.grpc != nil { // grpc.NewServer has already started worker goroutines
 		s.grpc.Stop()
 		s.members.Stop()
@@ -305,7 +317,9 @@ func (s *Server) HTTPAddr() string { return s.httpListener.Addr().String() }
 
 // Dial connects to the gRPC API without a port and without TLS. Tokens and limits apply as they do
 // on the port.
-func (s *Server) Dial(ctx context.Context) (net.Conn, error) { return s.local.DialContext(ctx) }
+func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
+	return s.dialListener.DialContext(ctx)
+}
 
 // Handler returns the HTTP routes for a server that authenticates its users itself. Every request
 // has the rights of token.
@@ -348,10 +362,10 @@ func (s *Server) Run(ctx context.Context) error {
 
 	serve("members", func() error { return s.members.Serve(s.cfg.Node.PeerListener()) })
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
-	serve("the gateway", func() error { return s.grpc.Serve(s.inner) })
-	serve("this process", func() error { return s.grpc.Serve(s.local) })
+	serve("the gateway", func() error { return s.grpc.Serve(s.gatewayListener) })
+	serve("this process", func() error { return s.grpc.Serve(s.dialListener) })
 	if s.cfg.Socket != nil {
-		serve("the socket", func() error { return s.grpc.Serve(s.bound(s.cfg.Socket)) })
+		serve("the socket", func() error { return s.grpc.Serve(s.limitConns(s.cfg.Socket)) })
 	}
 	serve("HTTP", func() error { return s.http.Serve(s.httpListener) })
 
@@ -421,7 +435,8 @@ func (s *Server) watchHealth(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ready: // update immediately, because callers that wait for Ready check the health next
+		case <-ready:
+			// Update immediately, because callers that wait for Ready check the health next.
 			ready = nil
 		case <-tick.C:
 		}

@@ -61,7 +61,8 @@ func (s *stepService) ReadJournal(
 		if err := v.JournalValues(id, changes.Entries); err != nil {
 			return err
 		}
-		if changes.Total+uint32(len(changes.Iterations)) == 0 {
+		isEmpty := changes.Total+uint32(len(changes.Iterations)) == 0
+		if isEmpty {
 			return nil
 		}
 		out.Journal = message.WorkerJournal(&changes.JournalPage)
@@ -117,10 +118,10 @@ func (s *stepService) WriteJournal(
 	// group without children is urgent.
 	results, steps, children := s.admitWrites(ctx, writes, refusals)
 	budget := message.MaxReply
-	if err := s.apply(ctx, steps, true /* urgent */, &budget); err != nil {
+	if err := s.proposeWrites(ctx, steps, true /* urgent */, &budget); err != nil {
 		return nil, err
 	}
-	if err := s.applyChildren(ctx, children, &budget); err != nil {
+	if err := s.proposeChildWrites(ctx, children, &budget); err != nil {
 		return nil, err
 	}
 	return &pb.WriteJournalResponse{Results: results}, nil
@@ -152,7 +153,8 @@ func (s *stepService) admitWrites(
 		// A write that records an entry uses memory. If memory or a quota is nearly full, the
 		// result may tell the worker to snooze the task instead of starting its next step. The
 		// write is refused only if the task ignores such pauses until the limit is far exceeded.
-		if refusal == nil && write.Kind != task.NoEntry {
+		recordsEntry := write.Kind != task.NoEntry
+		if refusal == nil && recordsEntry {
 			var pause time.Duration
 			pause, refusal = s.node.AdmitStep(write.ID)
 			result.PauseSeconds = pause.Seconds()
@@ -172,17 +174,22 @@ func (s *stepService) admitWrites(
 	return results, steps, children
 }
 
-// applyChildren is like apply, for the writes that spawn children. The caller's rate limit, or a
-// lack of memory or disk space, fails only these writes and not the request.
-func (s *stepService) applyChildren(ctx context.Context, children journalWrites, budget *int) error {
+// proposeChildWrites is like proposeWrites, for the writes that spawn children. The caller's rate
+// limit, or a lack of memory or disk space, fails only these writes and not the request.
+func (s *stepService) proposeChildWrites(
+	ctx context.Context,
+	children journalWrites,
+	budget *int,
+) error {
 	if len(children.writes) == 0 {
 		return nil
 	}
 
 	refusal := access.From(ctx).TakeRate()
 	if refusal == nil {
-		err := s.apply(ctx, children, false /* urgent */, budget)
-		if !errors.Is(err, raftfsm.ErrNoMemory) && !errors.Is(err, raftfsm.ErrNoSpace) {
+		err := s.proposeWrites(ctx, children, false /* urgent */, budget)
+		isFull := errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace)
+		if !isFull {
 			return err
 		}
 		refusal = err
@@ -212,9 +219,9 @@ func splitWrites(writes []task.JournalWrite) (commands []task.Command) {
 	return commands
 }
 
-// apply proposes writes and sets their results. budget is the number of bytes of values that the
-// response can still hold.
-func (s *stepService) apply(
+// proposeWrites proposes writes and sets their results. budget is the number of bytes of values
+// that the response can still hold.
+func (s *stepService) proposeWrites(
 	ctx context.Context,
 	group journalWrites,
 	urgent bool,

@@ -31,7 +31,15 @@ import (
 // attempt to prepare and propose a part.
 //
 // A part is represented as a list of indexes into the request's tasks. In the functions that take
-// one, indexes[i], the command's Tasks[i] and the result's Items[i] all refer to the same task.
+// one, indexes[i], the command's Tasks[i] and the result's Items[i] all refer to the same task. For
+// example, if a request needs two parts:
+//
+//	index in the request   0    1    2    3
+//	ID                     30   10   40   20
+//
+//	order by ID            [1 3 0 2]
+//	part 0                 [1 3]   its Tasks[1] has ID 20, and its Items[1] fills results[3]
+//	part 1                 [0 2]
 
 // maxImportRounds limits how often a part of an import is proposed when the state changes after it
 // was prepared, usually because of concurrent imports.
@@ -54,7 +62,7 @@ func (s *taskService) ImportTasks(
 
 	rest := call.order
 	for part := 0; len(rest) > 0; part++ {
-		count := call.nextPart(rest)
+		count := call.nextPartLength(rest)
 		if err := s.importPart(ctx, call, part, rest[:count]); err != nil {
 			return nil, err
 		}
@@ -94,10 +102,10 @@ func (s *taskService) advanceCounters(ctx context.Context, cmd *task.AdvanceCoun
 //
 // Invariant: results[i] is the result of tasks[i], and both are in the order of the request.
 type importCall struct {
-	request string // the request ID, or empty
-	replace bool   // whether on_conflict is replace
-	dryRun  bool
-	now     task.Time // when the request was validated
+	requestID string // the request ID, or empty
+	replace   bool   // whether on_conflict is replace
+	dryRun    bool
+	now       task.Time // when the request was validated
 
 	tasks   []message.ImportItem // with their original IDs
 	results []*pb.ImportResult
@@ -114,7 +122,7 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 		return nil, err
 	}
 	call := &importCall{
-		request:     req.GetRequestId(),
+		requestID:   req.GetRequestId(),
 		dryRun:      req.GetDryRun(),
 		now:         s.now().UnixMicro(),
 		enqueuedAt:  map[task.ID]task.Time{},
@@ -134,7 +142,8 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 	case count == 0:
 		return nil, fault.Invalid("tasks is required: at least one task")
 	case count > task.MaxImportTasks:
-		return nil, fault.OverLimit("tasks", count, "tasks", task.MaxImportTasks, fault.SplitRequest)
+		return nil, fault.OverLimit("tasks", count, "tasks", task.MaxImportTasks,
+			fault.SplitRequest)
 	}
 
 	if err := call.addParents(req); err != nil {
@@ -205,8 +214,8 @@ func (c *importCall) addTasks(req *pb.ImportTasksRequest, limits *message.Limits
 	return nil
 }
 
-// nextPart returns how many of the tasks fit in the next part. The first always does.
-func (c *importCall) nextPart(indexes []int) int {
+// nextPartLength returns how many of the tasks fit in the next part. The first always does.
+func (c *importCall) nextPartLength(indexes []int) int {
 	size := 0
 	for i, index := range indexes {
 		size += message.ImportSize(&c.tasks[index].ImportedTask)
@@ -256,7 +265,7 @@ func (s *taskService) importPart(
 			continue
 		}
 
-		request := node.Once(message.RequestPart(call.request, part), cmd)
+		request := node.Once(message.RequestPart(call.requestID, part), cmd)
 		results, err := node.Submit(ctx, s.node, []task.Command{request}, false /* urgent */)
 		if err != nil {
 			return err
@@ -291,8 +300,8 @@ func (s *taskService) retryCollisions(
 	// TaskExists does not indicate a collision if prepare has already found the task under that ID.
 	var suspects []int // positions in the part
 	for i := range items {
-		expected := proposed[i].Found != task.None && proposed[i].ID == items[i].ID
-		if items[i].Code == task.TaskExists && !expected {
+		foundByPrepare := proposed[i].Found != task.None && proposed[i].ID == items[i].ID
+		if items[i].Code == task.TaskExists && !foundByPrepare {
 			suspects = append(suspects, i)
 		}
 	}

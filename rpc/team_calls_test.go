@@ -20,15 +20,15 @@ func TestConcurrencyFollowsMemoryLimit(t *testing.T) {
 	t.Parallel()
 	usual := defaultConcurrencyLimits()
 	for _, limit := range []int64{1 << 30, math.MaxInt64} {
-		got := usual.within(limit)
+		got := usual.fitToMemory(limit)
 		if got.short = 0; got != usual {
 			t.Errorf("with %d bytes, got %+v, want %+v", limit, got, usual)
 		}
 	}
 	for _, limit := range []int64{32 << 20, 96 << 20, 500 << 20} {
-		got := usual.within(limit)
+		got := usual.fitToMemory(limit)
 		fits := int64(max(got.waiting, got.short))*memoryPerCall <= limit && got.streams < usual.streams
-		if !fits || got.short == 0 || got.long < max(members.LongLane, got.waiting) || got.long >= got.streams {
+		if !fits || got.short == 0 || got.longPerConn < max(members.LongLane, got.waiting) || got.longPerConn >= got.streams {
 			t.Errorf("with %d bytes, got %+v, want lower limits with room for a forwarding lane and for short requests", limit, got)
 		}
 	}
