@@ -81,7 +81,7 @@ func claim(d Dir) (*Claim, error) {
 	if err := c.inspect(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := d.clean(); err != nil {
+	if err := d.cleanIncoming(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return c, nil
@@ -179,7 +179,7 @@ func (c *Claim) Finish() error {
 }
 
 // Close removes temporary files and unlocks the directory.
-func (c *Claim) Close() error { return errors.Join(c.Dir.clean(), c.lock.Close()) }
+func (c *Claim) Close() error { return errors.Join(c.Dir.cleanIncoming(), c.lock.Close()) }
 
 // Unfinished reports whether dir has the marker of an interrupted restore, and returns the ID of the cluster that the restore was creating.
 // The ID is empty if the marker is damaged.

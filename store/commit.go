@@ -101,7 +101,7 @@ func (s *Store) transact(
 		if err := w.checkpoint(cp); err != nil {
 			return err
 		}
-		left, err = w.trim(s.trims.with(cp.Trims), cp.Trims)
+		left, err = w.trim(s.trims.mergedWith(cp.Trims), cp.Trims)
 		if err != nil {
 			return err
 		}
@@ -368,7 +368,7 @@ func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	if err := w.writeIndex(w.locations); err != nil {
 		return err
 	}
-	if err := w.writeDeleted(cp.Deleted); err != nil {
+	if err := w.writeTombstones(cp.Deleted); err != nil {
 		return err
 	}
 	return w.writeTasks(cp.Tasks)

@@ -25,6 +25,15 @@ import (
 //
 // A queue's watermark is the sequence number below which its history is past its retention. Readers
 // ignore everything below the watermark, so a trim can delete that data over several commits.
+//
+// For example, a run with the sequence numbers 100 to 109, whose tasks are all in one group:
+//
+//	chunks        [100..103]  [104..107]  [108..109]
+//	index value   [100 ........................ 109]
+//	watermark                      ^ 106
+//
+// A trim deletes only the first chunk. Tasks 104 and 105 stay in the file, but readers ignore them.
+// The index value is deleted with the last chunk.
 
 // stageHistory stages the chunks of finished tasks, and collects their locations for the index.
 func (w *writer) stageHistory(runs []task.HistoryChunk) error {
@@ -54,7 +63,7 @@ func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
 		if finished.Sequence != first+uint64(i) {
 			return fmt.Errorf("sequence %d follows %d", finished.Sequence, first+uint64(i)-1)
 		}
-		converted, err := w.chunkTask(finished)
+		converted, err := w.toChunkTask(finished)
 		if err != nil {
 			return fmt.Errorf("task %s: %w", finished.ID, err)
 		}
@@ -78,9 +87,9 @@ func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
 	return w.stage(w.history, key[:], encodeChunk(&w.arena, key[:], first, w.tasks))
 }
 
-// chunkTask converts a finished task to the form in which a chunk stores it. It reads the journal
+// toChunkTask converts a finished task to the form in which a chunk stores it. It reads the journal
 // values and the payload that are only on disk.
-func (w *writer) chunkTask(finished *task.Finished) (chunkTask, error) {
+func (w *writer) toChunkTask(finished *task.Finished) (chunkTask, error) {
 	converted := chunkTask{id: finished.ID, record: finished.Record, payload: finished.Payload}
 	if finished.LacksValues() {
 		values, err := w.table(bucketOf(task.KindJournalValue))
@@ -102,7 +111,8 @@ func (w *writer) chunkTask(finished *task.Finished) (chunkTask, error) {
 
 	var err error
 	if finished.PayloadFrom != 0 {
-		converted.payload, converted.payloadCRC, err = w.copiedPayload(finished.ID, finished.PayloadFrom)
+		source := finished.PayloadFrom
+		converted.payload, converted.payloadCRC, err = w.copiedPayload(finished.ID, source)
 	} else {
 		converted.payload, converted.payloadCRC, err = w.storedPayload(finished.ID, key[:])
 	}
@@ -132,9 +142,9 @@ func (w *writer) writeIndex(locations []location) error {
 	return nil
 }
 
-// writeDeleted writes a tombstone for each deleted task of the history. Its data stays in its chunk
-// until a trim or a scrub.
-func (w *writer) writeDeleted(refs []task.FinishedRef) error {
+// writeTombstones writes a tombstone for each deleted task of the history. Its data stays in its
+// chunk until a trim or a scrub.
+func (w *writer) writeTombstones(refs []task.FinishedRef) error {
 	for _, ref := range refs {
 		key := historyKey(ref.Queue, ref.Sequence)
 		id := taskKey(ref.ID)
@@ -157,8 +167,8 @@ const trimBudget = 2048
 // watermark.
 type trims map[uint32]uint64
 
-// with returns a copy of t that also includes more.
-func (t trims) with(more []task.HistoryTrim) trims {
+// mergedWith returns a copy of t that also includes more.
+func (t trims) mergedWith(more []task.HistoryTrim) trims {
 	merged := maps.Clone(t)
 	if merged == nil {
 		merged = trims{}
@@ -174,7 +184,7 @@ func (t trims) with(more []task.HistoryTrim) trims {
 func readTrims(tx *bbolt.Tx) (trims, error) {
 	marks := trims{}
 	err := tx.Bucket([]byte(bucketHistoryMark)).ForEach(func(key, value []byte) error {
-		mark, err := decodeMark(key, value)
+		mark, err := decodeWatermark(key, value)
 		if err == nil {
 			marks[binary.BigEndian.Uint32(key)] = mark
 		}
@@ -183,14 +193,14 @@ func readTrims(tx *bbolt.Tx) (trims, error) {
 	return marks, err
 }
 
-func markKey(queue uint32) [4]byte {
+func watermarkKey(queue uint32) [4]byte {
 	var key [4]byte
 	binary.BigEndian.PutUint32(key[:], queue)
 	return key
 }
 
-// decodeMark decodes a watermark, and checks the size of its key.
-func decodeMark(key, framed []byte) (uint64, error) {
+// decodeWatermark decodes a watermark, and checks the size of its key.
+func decodeWatermark(key, framed []byte) (uint64, error) {
 	value, err := unframe(bucketHistoryMark, key, framed)
 	if err != nil {
 		return 0, err
@@ -206,7 +216,7 @@ func decodeMark(key, framed []byte) (uint64, error) {
 // moved. trim removes the queues that it completes from todo, and returns todo.
 func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 	for _, trim := range moved {
-		key := markKey(trim.Queue)
+		key := watermarkKey(trim.Queue)
 		var before [8]byte
 		binary.BigEndian.PutUint64(before[:], todo[trim.Queue])
 		old := w.historyMark.get(key[:])
@@ -261,7 +271,7 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 	cursor := newCursor(w.history.Bucket, passRecords, false /* backwards */)
 
 	key, value := cursor.Seek(start[:])
-	for belowMark(key, queue, before) && len(keys) < budget {
+	for isBelowWatermark(key, queue, before) && len(keys) < budget {
 		chunk, err := decodeChunk(key, value)
 		next, nextValue := cursor.Next()
 		switch {
@@ -271,7 +281,7 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 			if err := w.trimIndex(chunk); err != nil {
 				return nil, err
 			}
-		case !belowMark(next, queue, before+1):
+		case !isBelowWatermark(next, queue, before+1):
 			// The end of a damaged chunk is unknown. No other chunk starts at or before the watermark, so
 			// this one may contain retained tasks. Keep it.
 			return keys, nil
@@ -307,7 +317,7 @@ func (w *writer) trimIndex(chunk chunk) error {
 		index, err := decodeIndex(key[:], value)
 		if err != nil {
 			w.logger.Warn("dropping damaged parts of the history", "error", err)
-		} else if chunk.run+uint64(index.largest) > chunk.last() {
+		} else if lastLocated := chunk.run + uint64(index.largest); lastLocated > chunk.last() {
 			continue // the value also locates tasks in a later chunk
 		}
 		if err := w.historyID.remove(key[:], value); err != nil {
@@ -324,16 +334,16 @@ func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]by
 	cursor := w.historyDelete.Cursor()
 
 	key, _ := cursor.Seek(start[:])
-	for belowMark(key, queue, before) && len(keys) < budget {
+	for isBelowWatermark(key, queue, before) && len(keys) < budget {
 		keys = append(keys, key)
 		key, _ = cursor.Next()
 	}
 	return keys
 }
 
-// belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and
-// has a sequence number below before.
-func belowMark(key []byte, queue uint32, before uint64) bool {
+// isBelowWatermark reports whether key, from the history or history_deleted bucket, belongs to
+// queue and has a sequence number below before.
+func isBelowWatermark(key []byte, queue uint32, before uint64) bool {
 	// The key is a queue number of 4 bytes, followed by a sequence number of 8 bytes.
 	return len(key) == 12 &&
 		binary.BigEndian.Uint32(key) == queue &&

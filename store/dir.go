@@ -134,9 +134,9 @@ func (d Dir) create() error {
 	return nil
 }
 
-// clean removes the temporary files from Incoming, and leaves a directory that only its owner can
-// enter. The caller must hold the directory's lock.
-func (d Dir) clean() error {
+// cleanIncoming removes the temporary files from Incoming, and leaves a directory that only its
+// owner can enter. The caller must hold the directory's lock.
+func (d Dir) cleanIncoming() error {
 	path := d.Incoming()
 	// Finished files are renamed from Incoming into the data directory, which works only within one
 	// file system. A symbolic link may lead to another file system, so it is removed.
@@ -147,7 +147,8 @@ func (d Dir) clean() error {
 	// Recreate the directory if it is empty or missing, because a new one has the right owner.
 	_, err := disk.RemoveNamed(path, isTemporary)
 	rmdirErr := syscall.Rmdir(path)
-	if rmdirErr == nil || errors.Is(rmdirErr, fs.ErrNotExist) {
+	isGone := rmdirErr == nil || errors.Is(rmdirErr, fs.ErrNotExist)
+	if isGone {
 		err = disk.Mkdir(path)
 	} else if err == nil { // the directory has files that are not Rowlock's, so it must stay
 		_ = os.Chmod(path, 0o700) // some file systems have no modes
@@ -158,8 +159,8 @@ func (d Dir) clean() error {
 	return nil
 }
 
-// temporary returns a path in Incoming that clean removes.
-func (d Dir) temporary(name string) string {
+// temporaryPath returns a path in Incoming that cleanIncoming removes.
+func (d Dir) temporaryPath(name string) string {
 	return filepath.Join(d.Incoming(), name+disk.TempSuffix)
 }
 
@@ -251,14 +252,14 @@ func lockOwner(file *os.File) string {
 	return fmt.Sprintf(" (pid %d)", pid)
 }
 
-// maxDivergence is the size limit of the divergence marker's text in bytes.
-const maxDivergence = 4096
+// maxDivergenceBytes is the size limit of the divergence marker's text in bytes.
+const maxDivergenceBytes = 4096
 
 // MarkDiverged durably records that the state in dir differs from the cluster's. A server refuses
 // to start from a marked directory. text describes the difference. The caller must hold the
 // directory's lock, for example through an open Store.
 func MarkDiverged(dir, text string) error {
-	text = text[:min(len(text), maxDivergence)]
+	text = text[:min(len(text), maxDivergenceBytes)]
 	if err := disk.WriteDurably(Dir(dir).Diverged(), []byte(text+"\n")); err != nil {
 		return fmt.Errorf("mark the state as diverged: %w", err)
 	}
@@ -277,7 +278,7 @@ func Divergence(dir string) (string, bool, error) {
 	}
 	defer file.Close()
 
-	text, err := io.ReadAll(io.LimitReader(file, maxDivergence))
+	text, err := io.ReadAll(io.LimitReader(file, maxDivergenceBytes))
 	if err != nil {
 		return "", true, fmt.Errorf("read the divergence marker: %w", err)
 	}

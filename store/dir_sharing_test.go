@@ -51,7 +51,7 @@ func TestOnlyRowlocksFilesAreDeleted(t *testing.T) {
 	}
 	dir := own.create(t)
 	must(t, MarkOwned(dir))
-	left := Dir(dir).temporary("left")
+	left := Dir(dir).temporaryPath("left")
 	must(t, os.MkdirAll(filepath.Join(left, "by a crash"), 0o700))
 	useEverything(t, dir, func(step string) {
 		files := readTree(t, dir)

@@ -10,12 +10,12 @@ import (
 
 // mark returns the queue's watermark as of the view's commit. The state machine's watermark may be higher.
 func (v *View) mark(queue uint32) (uint64, error) {
-	key := markKey(queue)
+	key := watermarkKey(queue)
 	b := v.tx.Bucket([]byte(bucketHistoryMark)).Get(key[:])
 	if b == nil {
 		return 0, nil
 	}
-	return decodeMark(key[:], b)
+	return decodeWatermark(key[:], b)
 }
 
 // Finished returns a task from the history, including its payload. It reports false if the task is absent or below the stored watermark,

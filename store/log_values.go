@@ -44,7 +44,7 @@ func (l *LogStore) replaceFile(values []LogValue) (*raftboltdb.BoltStore, error)
 	if err != nil {
 		return nil, err
 	}
-	path := l.dir.temporary("votes.db")
+	path := l.dir.temporaryPath("votes.db")
 	defer os.Remove(path)
 	if err := disk.WriteFile(path, data); err != nil {
 		return nil, err

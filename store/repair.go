@@ -55,7 +55,7 @@ func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := d.clean(); err != nil {
+	if err := d.cleanIncoming(); err != nil {
 		return nil, err
 	}
 	q, err := newQuarantine(d, o.Now())
@@ -87,7 +87,7 @@ func (r *repair) note(format string, args ...any) {
 }
 
 func (r *repair) run() error {
-	path := r.dir.temporary("repaired.db")
+	path := r.dir.temporaryPath("repaired.db")
 	if err := r.build(path); err != nil {
 		return err
 	}
@@ -280,7 +280,7 @@ func (r *repair) log() (string, error) {
 	}
 	r.report.LogLost = true
 	r.note("the log is damaged (%s): later entries are lost", c.Findings[0].Text)
-	path := r.dir.temporary("repaired-log.db")
+	path := r.dir.temporaryPath("repaired-log.db")
 	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(0)})
 	if err != nil {
 		return "", disk.NoSpace(err)

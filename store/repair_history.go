@@ -82,7 +82,7 @@ func (h *historyRepair) run(want task.HistoryRange) error {
 	var chunks [][2][]byte
 	c := newCursor(h.tx.Bucket([]byte(bucketHistory)), passRecords, false)
 	start := historyKey(h.queue, 0)
-	for k, v := c.Seek(start[:]); belowMark(k, h.queue, want.Next); k, v = c.Next() {
+	for k, v := c.Seek(start[:]); isBelowWatermark(k, h.queue, want.Next); k, v = c.Next() {
 		chunks = append(chunks, [2][]byte{slices.Clone(k), v})
 	}
 	for _, kv := range chunks {

@@ -58,7 +58,7 @@ func Open(o Options) (*Store, error) {
 }
 
 func (s *Store) open() error {
-	if err := s.dir.clean(); err != nil {
+	if err := s.dir.cleanIncoming(); err != nil {
 		return err
 	}
 	if err := createBolt(s.dir, s.dir.State(), s.build); err != nil {

@@ -119,12 +119,12 @@ func skipClean(v *View, history *cursor, next []byte) []byte {
 	}
 	queue := binary.BigEndian.Uint32(next)
 	mark, err := v.mark(queue)
-	if err != nil || belowMark(next, queue, mark) {
+	if err != nil || isBelowWatermark(next, queue, mark) {
 		return next
 	}
 
 	tombstone, _ := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor().Seek(next)
-	if !belowMark(tombstone, queue, math.MaxUint64) {
+	if !isBelowWatermark(tombstone, queue, math.MaxUint64) {
 		end := historyKey(queue, math.MaxUint64)
 		return end[:]
 	}
@@ -143,7 +143,7 @@ func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 	queue := binary.BigEndian.Uint32(key)
 	first := binary.BigEndian.Uint64(key[4:])
 	end := uint64(math.MaxUint64)
-	if belowMark(x.next, queue, end) {
+	if isBelowWatermark(x.next, queue, end) {
 		end = binary.BigEndian.Uint64(x.next[4:])
 	}
 	mark, err := v.mark(queue)
