@@ -45,7 +45,7 @@ func (m *Machine) Activity() Activity {
 		for state, n := range q.live {
 			a.Live[state] += n
 		}
-		if at := m.oldest(q); at != 0 && (a.OldestAt == 0 || at < a.OldestAt) {
+		if at := m.oldestEnqueueTime(q); at != 0 && (a.OldestAt == 0 || at < a.OldestAt) {
 			a.OldestAt = at
 		}
 	}
@@ -220,7 +220,7 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 		}
 		limit--
 		to = append(to, QueueMeter{
-			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: m.oldest(q), Recent: q.history.next - q.history.first,
+			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: m.oldestEnqueueTime(q), Recent: q.history.next - q.history.first,
 			QueueTotals:  QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
 			HasUnreached: len(q.unreached.since) > 0, Held: q.heldCount(), OpenBreakers: q.breakers.open.len(),
 		})

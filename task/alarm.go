@@ -61,9 +61,9 @@ func (m *Machine) stepAlarms() {
 		case alarmWorkflow:
 			ended = m.workflowAlarm(ID(v.id))
 		case alarmRetention:
-			m.retentionAlarm(m.queues[v.id], v.at)
+			m.handleRetentionAlarm(m.queues[v.id], v.at)
 		case alarmOperation:
-			ended = m.operationAlarm(ID(v.id))
+			ended = m.expireOperation(ID(v.id))
 		case alarmBatch:
 			ended = m.batchAlarm(ID(v.id), v.at)
 		case alarmBatchIdle:
@@ -71,7 +71,7 @@ func (m *Machine) stepAlarms() {
 		case alarmCallback:
 			ended = m.callbackAlarm(ID(v.id), v.at)
 		case alarmCancel:
-			ended = m.cancelAlarm(ID(v.id), v.at)
+			ended = m.handleCancelAlarm(ID(v.id), v.at)
 		}
 		m.budget -= b2i(ended)
 	}
@@ -100,7 +100,7 @@ func (m *Machine) isObsolete(a alarm) bool {
 	case alarmProducer:
 		return m.producers[a.id] == nil
 	case alarmRetention:
-		return m.queues[a.id].history.armed != a.at
+		return m.queues[a.id].history.alarmAt != a.at
 	case alarmOperation:
 		return m.operations.all[ID(a.id)] == nil
 	case alarmWorkflow:

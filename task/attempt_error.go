@@ -39,7 +39,7 @@ type AttemptError struct {
 // are dropped before the task's own.
 func (c *cold) addError(e AttemptError) {
 	e.Message = cut(e.Message, maxErrorText)
-	if i := slices.IndexFunc(c.errors, AttemptError.ofStep); i >= 0 && len(c.errors) >= maxErrors {
+	if i := slices.IndexFunc(c.errors, AttemptError.isStepError); i >= 0 && len(c.errors) >= maxErrors {
 		c.errors = slices.Delete(c.errors, i, i+1)
 	}
 	c.errors = append(c.errors, e)
@@ -64,10 +64,10 @@ func appendErrors(b []byte, errors []AttemptError) []byte {
 		e := &errors[i]
 		b = appendInt(b, e.At)
 		b = appendUint(b, uint64(e.Attempt))
-		b = appendFlagged(b, byte(e.Cause), e.ofStep())
+		b = appendFlagged(b, byte(e.Cause), e.isStepError())
 		b = appendBytes(b, e.Message)
 		b = appendBytes(b, e.Worker)
-		if e.ofStep() {
+		if e.isStepError() {
 			b = appendBytes(b, e.Step)
 			b = appendUint(b, uint64(e.StepAttempt))
 		}

@@ -15,7 +15,10 @@ import (
 // and AuditGroup covers several.
 //
 // The records form a hash chain. Each is stored with the hash of its predecessor, so that
-// VerifyAudit detects a record that was changed or omitted.
+// VerifyAudit detects a record that was changed or omitted. A stored record has this layout:
+//
+//	| version | hash of the previous record | fields | scope, if any | keptMark, if in the reserve |
+//	|<------ covered by this record's hash --------->|
 //
 // At the limits of the log, the oldest records leave the chain. One busy team could thus push out
 // the records of all others, so a record whose team uses little of the log moves to a second list,
@@ -90,27 +93,27 @@ const MaxAuditQueues = 4 << 10
 
 // audit is the audit log, oldest record first, in the encoding of the state file.
 type audit struct {
-	entries []auditEntry
-	first   uint64            // sequence of entries[0]
-	last    [sha256.Size]byte // hash of the newest record
-	bytes   int               // total size of the values
-	saved   uint64            // lower sequences are in the state file or in a pending checkpoint
-	deleted []uint64          // dropped sequences that must be deleted from the state file
+	entries       []auditEntry
+	firstSequence uint64            // sequence of entries[0]
+	lastHash      [sha256.Size]byte // hash of the newest record
+	bytes         int               // total size of the values
+	savedBelow    uint64            // lower sequences are in the state file or a checkpoint
+	deleted       []uint64          // dropped sequences that must be deleted from the state file
 
-	held   map[Team]int // the sum of auditEntry.cost over entries, by team
-	cost   int          // the sum of held
-	kept   []keptEntry  // the reserve, oldest first; see audit_reserve.go
-	scopes uint64       // the sum of scopeHash over entries and kept
+	costByTeam   map[Team]int // the sum of auditEntry.cost over entries, by team
+	totalCost    int          // the sum of costByTeam
+	kept         []keptEntry  // the reserve, oldest first; see audit_reserve.go
+	scopeHashSum uint64       // the sum of scopeHash over entries and kept
 }
 
 // auditEntry is an encoded record, with the fields that are needed without decoding it.
 type auditEntry struct {
 	at        Time
 	value     []byte // immutable
-	hashed    int    // length of the part of value that the record's hash covers
+	hashedLen int    // length of the part of value that the record's hash covers
 	team      Team
 	scopeHash uint64 // covers the record's team and queues in the state hash; 0 if it has none
-	seal      bool   // the record is a seal, which has a digest of the reserve
+	isSeal    bool   // the record is a seal, which has a digest of the reserve
 }
 
 // newAuditEntry returns the entry for a record and its stored value.
@@ -118,11 +121,11 @@ func newAuditEntry(record *AuditRecord, value []byte) auditEntry {
 	// The hash covers neither the scope nor the byte that ends a record in the reserve.
 	scope := record.appendScope(nil)
 	entry := auditEntry{
-		at:     record.Time,
-		value:  value,
-		hashed: len(value) - len(scope) - b2i(record.Kept),
-		team:   Team(strings.Clone(string(record.Team))),
-		seal:   record.Action == sealAction,
+		at:        record.Time,
+		value:     value,
+		hashedLen: len(value) - len(scope) - b2i(record.Kept),
+		team:      Team(strings.Clone(string(record.Team))),
+		isSeal:    record.Action == sealAction,
 	}
 
 	if len(scope) > 0 {
@@ -131,10 +134,10 @@ func newAuditEntry(record *AuditRecord, value []byte) auditEntry {
 	return entry
 }
 
-func newAudit() audit { return audit{first: 1, saved: 1} }
+func newAudit() audit { return audit{firstSequence: 1, savedBelow: 1} }
 
-// end returns the sequence that the next record gets.
-func (a *audit) end() uint64 { return a.first + uint64(len(a.entries)) }
+// nextSequence returns the sequence that the next record gets.
+func (a *audit) nextSequence() uint64 { return a.firstSequence + uint64(len(a.entries)) }
 
 func (*Audited) opcode() opcode  { return opAudited }
 func (c *Audited) level() uint32 { return max(LevelAudit, c.Note.level(), LevelOf(c.Command)) }
@@ -155,7 +158,7 @@ func (c *Audited) needs(w *needWalk) {
 // apply executes the command and adds its audit record.
 func (c *Audited) apply(m *Machine) Result {
 	record := AuditRecord{
-		Sequence:  m.audit.end(),
+		Sequence:  m.audit.nextSequence(),
 		Position:  EndOf(m.events.index),
 		Time:      m.now,
 		AuditNote: c.Note,
@@ -182,7 +185,7 @@ func (c *Audited) apply(m *Machine) Result {
 		return result
 	}
 
-	record.Code, record.Changed = result.summary(Inner(c.Command))
+	record.Code, record.Changed = result.auditSummary(Inner(c.Command))
 	if noOp {
 		record.Changed = 0
 	}
@@ -213,7 +216,7 @@ func (m *Machine) addAudit(record AuditRecord) {
 
 // appendAudit appends a record to the chain as it is.
 func (m *Machine) appendAudit(record AuditRecord) {
-	value := record.append(nil, m.audit.last)
+	value := record.append(nil, m.audit.lastHash)
 	value = record.appendScope(value)
 	entry := newAuditEntry(&record, value)
 	m.audit.add(entry)
@@ -233,8 +236,8 @@ func truncateText(text string, limit int) string {
 	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }
 
-// summary returns the code and the number of changes to put in the audit record of cmd.
-func (r *Result) summary(cmd Command) (Code, uint32) {
+// auditSummary returns the code and the number of changes to put in the audit record of cmd.
+func (r *Result) auditSummary(cmd Command) (Code, uint32) {
 	if r.isRefusal() {
 		if r.Code.Err() != nil {
 			return r.Code, 0
@@ -243,7 +246,8 @@ func (r *Result) summary(cmd Command) (Code, uint32) {
 	}
 
 	if _, ok := cmd.(deferring); ok {
-		return OK, uint32(r.Items[0].Other)
+		deferredChanges := uint32(r.Items[0].Other)
+		return OK, deferredChanges
 	}
 	if len(r.Items) == 0 {
 		return OK, 1
@@ -261,27 +265,27 @@ func (r *Result) summary(cmd Command) (Code, uint32) {
 // add makes an entry the newest of the chain.
 func (a *audit) add(entry auditEntry) {
 	a.entries = append(a.entries, entry)
-	a.count(&entry, 1)
-	a.last = sha256.Sum256(entry.value[:entry.hashed])
+	a.updateTotals(&entry, 1)
+	a.lastHash = sha256.Sum256(entry.value[:entry.hashedLen])
 }
 
-// count adds (sign +1) or subtracts (sign -1) an entry of the chain in the totals.
-func (a *audit) count(entry *auditEntry, sign int) {
-	if a.held == nil {
-		a.held = map[Team]int{}
+// updateTotals adds (sign +1) or subtracts (sign -1) an entry of the chain in the totals.
+func (a *audit) updateTotals(entry *auditEntry, sign int) {
+	if a.costByTeam == nil {
+		a.costByTeam = map[Team]int{}
 	}
 
 	a.bytes += sign * len(entry.value)
-	a.cost += sign * entry.cost()
-	a.scopes += uint64(sign) * entry.scopeHash
-	a.held[entry.team] += sign * entry.cost()
-	if a.held[entry.team] == 0 {
-		delete(a.held, entry.team)
+	a.totalCost += sign * entry.cost()
+	a.scopeHashSum += uint64(sign) * entry.scopeHash
+	a.costByTeam[entry.team] += sign * entry.cost()
+	if a.costByTeam[entry.team] == 0 {
+		delete(a.costByTeam, entry.team)
 	}
 }
 
-// next returns when the oldest record expires, or false if no record can expire.
-func (a *audit) next() (at Time, ok bool) {
+// nextExpiry returns when the oldest record expires, or false if no record can expire.
+func (a *audit) nextExpiry() (at Time, ok bool) {
 	ok = len(a.entries) > 1 // the newest record is always kept
 	if ok {
 		at = after(a.entries[0].at, auditRetention)
@@ -296,11 +300,11 @@ func (a *audit) next() (at Time, ok bool) {
 func (m *Machine) Audit(after uint64, limit int) []AuditRecord {
 	audit := &m.audit
 	count := uint64(len(audit.entries))
-	dropped := audit.first - 1 // the number of sequences before entries[0]
+	dropped := audit.firstSequence - 1 // the number of sequences before entries[0]
 
 	from := min(max(after, dropped)-dropped, count)
 	to := min(from+uint64(max(limit, 0)), count)
-	return audit.read(from, to)
+	return audit.decodeRange(from, to)
 }
 
 // AuditBefore returns up to limit records with sequences less than before, newest first. If before
@@ -309,17 +313,17 @@ func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
 	audit := &m.audit
 	to := uint64(len(audit.entries))
 	if before != 0 {
-		to = min(max(before, audit.first)-audit.first, to)
+		to = min(max(before, audit.firstSequence)-audit.firstSequence, to)
 	}
 	from := to - min(to, uint64(max(limit, 0)))
 
-	found := audit.read(from, to)
+	found := audit.decodeRange(from, to)
 	slices.Reverse(found)
 	return found
 }
 
-// read decodes entries[from:to].
-func (a *audit) read(from, to uint64) []AuditRecord {
+// decodeRange decodes entries[from:to].
+func (a *audit) decodeRange(from, to uint64) []AuditRecord {
 	var found []AuditRecord
 	for i := from; i < to; i++ {
 		record, _, err := readAudit(a.entries[i].value)
@@ -329,7 +333,7 @@ func (a *audit) read(from, to uint64) []AuditRecord {
 
 		// A record's hash is taken from its successor, and is not computed from the record itself, so
 		// that VerifyAudit detects tampering. The newest record has no successor.
-		record.Hash = a.last
+		record.Hash = a.lastHash
 		if i+1 < uint64(len(a.entries)) {
 			_, record.Hash, _ = readAudit(a.entries[i+1].value)
 		}
@@ -343,7 +347,7 @@ func (m *Machine) AuditChain() (first uint64, before [sha256.Size]byte) {
 	if len(m.audit.entries) > 0 {
 		_, before, _ = readAudit(m.audit.entries[0].value)
 	}
-	return m.audit.first, before
+	return m.audit.firstSequence, before
 }
 
 // VerifyAudit checks the hash chain of consecutive records, oldest first, given the hash of their
@@ -455,19 +459,19 @@ func (a *audit) appendChanged(out []Record) []Record {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
 	}
 	out = a.appendKept(out, false /* all */)
-	out = a.appendFrom(out, a.saved)
+	out = a.appendFrom(out, a.savedBelow)
 
 	a.deleted = nil
-	a.saved = a.end()
+	a.savedBelow = a.nextSequence()
 	return out
 }
 
 // appendFrom appends the records starting at sequence.
 func (a *audit) appendFrom(out []Record, sequence uint64) []Record {
-	for i := max(sequence, a.first) - a.first; i < uint64(len(a.entries)); i++ {
+	for i := max(sequence, a.firstSequence) - a.firstSequence; i < uint64(len(a.entries)); i++ {
 		out = append(out, Record{
 			Kind:  KindAudit,
-			Key:   auditKey(a.first + i),
+			Key:   auditKey(a.firstSequence + i),
 			Value: a.entries[i].value,
 		})
 	}
@@ -477,11 +481,14 @@ func (a *audit) appendFrom(out []Record, sequence uint64) []Record {
 // auditKey returns the key of a record in the state file. Keys sort by sequence.
 func auditKey(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
 
-// audit loads one record of the audit log. Records arrive by ascending sequence.
-func (l *Loader) audit(sequence uint64, value []byte) error {
+// loadAudit loads one record of the audit log. Records arrive by ascending sequence.
+func (l *Loader) loadAudit(sequence uint64, value []byte) error {
 	log := &l.m.audit
 	record, _, err := readAudit(value)
-	if err != nil || record.Sequence != sequence || sequence == 0 {
+	if err != nil {
+		return errCorrupt
+	}
+	if record.Sequence != sequence || sequence == 0 {
 		return errCorrupt
 	}
 
@@ -495,7 +502,7 @@ func (l *Loader) audit(sequence uint64, value []byte) error {
 	}
 
 	// The chain has no gaps, so a repair drops all the records before a gap.
-	if len(log.entries) > 0 && sequence != log.end() {
+	if len(log.entries) > 0 && sequence != log.nextSequence() {
 		if l.repair == nil {
 			return errCorrupt
 		}
@@ -509,10 +516,10 @@ func (l *Loader) audit(sequence uint64, value []byte) error {
 	}
 
 	if len(log.entries) == 0 {
-		log.first = sequence
+		log.firstSequence = sequence
 	}
 	log.add(newAuditEntry(&record, bytes.Clone(value)))
-	log.saved = log.end()
+	log.savedBelow = log.nextSequence()
 	return nil
 }
 
@@ -521,9 +528,9 @@ func (a *audit) hash(m *Machine) uint64 {
 	if len(a.entries) == 0 {
 		return 0
 	}
-	m.scratch = append(m.scratch[:0], a.last[:]...)
-	m.scratch = appendUint(m.scratch, a.first)
-	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopes
+	m.scratch = append(m.scratch[:0], a.lastHash[:]...)
+	m.scratch = appendUint(m.scratch, a.firstSequence)
+	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopeHashSum
 }
 
 func (c *Audited) encode(b []byte) []byte {
@@ -574,34 +581,38 @@ func (c *AuditGroup) decode(r *reader) {
 
 // auditGroup is the record of an AuditGroup whose commands are being applied.
 type auditGroup struct {
-	record   AuditRecord
-	left     uint32 // commands that have not been observed yet; 0 if no group is in progress
-	executed bool   // a command was neither replayed nor refused with ResolveAgain
+	record       AuditRecord
+	commandsLeft uint32 // commands that have not been observed yet; 0 if no group is in progress
+	anyExecuted  bool   // a command was neither replayed nor refused with ResolveAgain
 }
 
 // observe adds a command's result to the current group, and adds the audit record when the group
 // ends. It is called after each command of an entry. last marks the entry's last command, which
 // ends the group even if the group expected more commands.
 func (g *auditGroup) observe(m *Machine, cmd Command, result *Result, last bool) {
-	if g.left == 0 {
+	if g.commandsLeft == 0 {
 		if begin, ok := cmd.(*AuditGroup); ok {
-			*g = auditGroup{record: AuditRecord{AuditNote: begin.Note}, left: begin.Commands}
+			*g = auditGroup{
+				record:       AuditRecord{AuditNote: begin.Note},
+				commandsLeft: begin.Commands,
+			}
 		}
 		return
 	}
 
 	if !result.Replayed && result.Code != ResolveAgain {
-		code, changed := result.summary(Inner(cmd))
-		if !g.executed || code == OK {
+		code, changed := result.auditSummary(Inner(cmd))
+		if !g.anyExecuted || code == OK {
 			g.record.Code = code
 		}
 		g.record.Changed += changed
-		g.executed = true
+		g.anyExecuted = true
 	}
 
-	g.left--
-	if g.executed && (g.left == 0 || last) {
-		g.record.Sequence = m.audit.end()
+	g.commandsLeft--
+	groupEnds := g.commandsLeft == 0 || last
+	if g.anyExecuted && groupEnds {
+		g.record.Sequence = m.audit.nextSequence()
 		g.record.Position = EndOf(m.events.index)
 		g.record.Time = m.now
 		m.addAudit(g.record)
@@ -618,7 +629,10 @@ const auditIDsPrefix = ", ids:"
 
 // AuditTarget appends a set of task IDs to the text of a target. Each run of consecutive IDs is two
 // varints, the distance from the end of the previous run and the number of further IDs, and the
-// list is in URL-safe base64.
+// list is in URL-safe base64. For example, the IDs 5, 6, 7 and 20 become the varints 5, 2, 13, 0:
+//
+//	5, 2    the run starts at 0+5, and has 2 further IDs, so it ends at 7
+//	13, 0   the run starts at 7+13, and has no further IDs
 func AuditTarget(text string, ids []ID) string {
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
 	var packed []byte

@@ -72,9 +72,9 @@ func (m *Machine) expireAudit() {
 // trimAudit enforces the age limit of the audit log, and the given limits on its count and size.
 func (m *Machine) trimAudit(count, bytes int) {
 	a := &m.audit
-	first := a.first
+	first := a.firstSequence
 	full := m.dropAudits(count, bytes)
-	if len(a.kept) == 0 || a.first == first && a.keptUntil() > m.now {
+	if len(a.kept) == 0 || a.firstSequence == first && a.keptUntil() > m.now {
 		return
 	}
 	if full {
@@ -85,9 +85,9 @@ func (m *Machine) trimAudit(count, bytes int) {
 	for i := range a.kept {
 		digest.Write(a.kept[i].hash[:])
 	}
-	target := fmt.Sprintf(sealFormat, len(a.kept), a.first, digest.Sum(nil))
+	target := fmt.Sprintf(sealFormat, len(a.kept), a.firstSequence, digest.Sum(nil))
 	m.appendAudit(AuditRecord{
-		Sequence: a.end(), Position: EndOf(m.events.index), Time: m.now,
+		Sequence: a.nextSequence(), Position: EndOf(m.events.index), Time: m.now,
 		AuditNote: AuditNote{Who: "cluster", Action: sealAction, Target: target, Outcome: "done"},
 	})
 }
@@ -102,25 +102,25 @@ func (m *Machine) dropAudits(count, bytes int) (full bool) {
 			break
 		}
 		full = full || !expired
-		if !expired && !e.seal && m.level >= levelTeams && 2*a.held[e.team] <= a.cost {
+		if !expired && !e.isSeal && m.level >= levelTeams && 2*a.costByTeam[e.team] <= a.totalCost {
 			kept := e
 			kept.value = append(slices.Clip(e.value), keptMark)
-			a.keep(kept, a.first, true)
+			a.keep(kept, a.firstSequence, true)
 			m.dirty.bytes += len(kept.value)
-		} else if a.first < a.saved {
-			a.deleted = append(a.deleted, a.first)
+		} else if a.firstSequence < a.savedBelow {
+			a.deleted = append(a.deleted, a.firstSequence)
 		}
-		a.count(&e, -1)
+		a.updateTotals(&e, -1)
 		a.entries[0] = auditEntry{}
 		a.entries = a.entries[1:]
-		a.first++
+		a.firstSequence++
 	}
 	return full
 }
 
 func (a *audit) keep(e auditEntry, sequence uint64, unsaved bool) {
-	a.kept = append(a.kept, keptEntry{e, sequence, sha256.Sum256(e.value[:e.hashed]), unsaved})
-	a.scopes += e.scopeHash
+	a.kept = append(a.kept, keptEntry{e, sequence, sha256.Sum256(e.value[:e.hashedLen]), unsaved})
+	a.scopeHashSum += e.scopeHash
 }
 
 // keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
@@ -139,7 +139,7 @@ func (m *Machine) trimReserve() {
 	bytes := 0
 	drop := func(e *keptEntry) {
 		a.deleted = append(a.deleted, e.sequence)
-		a.scopes -= e.scopeHash
+		a.scopeHashSum -= e.scopeHash
 		e.value = nil
 	}
 	for i := range a.kept {

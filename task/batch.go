@@ -151,7 +151,7 @@ func (c *CreateBatch) needs(w *needWalk) {
 		}
 	}
 	d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
-	w.yield(w.following(c.follows, d))
+	w.yield(w.markFollowUp(c.follows, d))
 }
 
 func (c *CreateBatch) apply(m *Machine) Result {

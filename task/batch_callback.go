@@ -65,7 +65,7 @@ func (m *Machine) makeDue(b *batch, k CallbackKind) {
 //
 // Invariant: a callback is enqueued or refused in the entry that makes it due, or by the following Ticks. It is enqueued at most once.
 func (m *Machine) stepCallbacks(limit int) {
-	if m.suspended() {
+	if m.isClusterSuspended() {
 		return
 	}
 	for n := min(limit, m.budget); n > 0 && m.mayWork(0); n-- {
@@ -218,13 +218,13 @@ func (m *Machine) addWaiter(b *batch, k CallbackKind) {
 	c.listed = true
 	c.queue = q.number
 	c.size = len(t.Payload)
-	q.waiting.push(waiter{b.id, k})
+	q.waitingCallbacks.push(waiter{b.id, k})
 }
 
 // recheckWaiters makes stepCallbacks check whether a queue can accept its first waiter. It must accompany every change that can free space
 // in the queue or give it a different first waiter.
 func (m *Machine) recheckWaiters(q *queue) {
-	if len(q.waiting) > 0 && !q.mayHaveSpace {
+	if len(q.waitingCallbacks) > 0 && !q.mayHaveSpace {
 		m.listForRecheck(q)
 	}
 }
@@ -251,13 +251,13 @@ func (m *Machine) stillWaits(w waiter) bool {
 // firstWaiter returns a queue's first waiter, or a nil batch if the queue has no waiter, and reports whether the queue can accept that
 // waiter. It removes stale entries.
 func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
-	for len(q.waiting) > 0 {
-		w := q.waiting[0]
+	for len(q.waitingCallbacks) > 0 {
+		w := q.waitingCallbacks[0]
 		b := m.batches.byID[w.batch]
 		if m.stillWaits(w) {
 			return b, w.kind, q.mode != QueueDraining && q.admits(b.callbacks[w.kind].size, nil)
 		}
-		q.waiting.pop()
+		q.waitingCallbacks.pop()
 		if b != nil {
 			b.callbacks[w.kind].listed = false
 		}
@@ -271,7 +271,7 @@ func (m *Machine) nextWaiter() (*batch, CallbackKind, bool) {
 	for len(bs.queuesWithSpace) > 0 {
 		q := m.queues[bs.queuesWithSpace[0]]
 		if b, k, ok := m.firstWaiter(q); ok {
-			q.waiting.pop()
+			q.waitingCallbacks.pop()
 			b.callbacks[k].listed = false
 			return b, k, true
 		}

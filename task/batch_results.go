@@ -64,8 +64,8 @@ func (m *Machine) releaseResults(b *batch) {
 	for _, h := range b.holds {
 		if q := m.queues[h.queue]; h.place != 0 && q != m.tombstone {
 			q.history.holds.remove(bySequence{}, h.place-1)
-			m.rearmRetention(q)
-			m.retain(q)
+			m.invalidateRetentionAlarm(q)
+			m.enforceRetention(q)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (m *Machine) toBegunAt(s slot, r *record, at Time) {
 func (j journal) isAnswered(numbers []uint32, leased Time) bool {
 	var awaited []uint32
 	for _, e := range j.all() {
-		if contains(numbers, e.number()) || len(numbers) == 0 && e.ended() >= leased {
+		if containsSorted(numbers, e.number()) || len(numbers) == 0 && e.ended() >= leased {
 			awaited = append(awaited, e.number())
 			awaited = append(awaited, e.candidates()...)
 		}
@@ -68,7 +68,7 @@ func (j journal) isAnswered(numbers []uint32, leased Time) bool {
 	for _, e := range j.all() {
 		answerable := e.kind() == EntrySignal || e.kind() == EntryChild
 		ended := e.state() == EntryDone || e.state() == EntryFailed
-		if answerable && ended && contains(awaited, e.number()) {
+		if answerable && ended && containsSorted(awaited, e.number()) {
 			return true
 		}
 	}

@@ -39,7 +39,7 @@ func (m *Machine) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
 	if queue == nil || queue.breakers.open.len() == 0 {
 		return backlog
 	}
-	stopped := queue.mode == QueuePaused || m.suspended()
+	stopped := queue.mode == QueuePaused || m.isClusterSuspended()
 
 	m.eachUnheldLane(queue, func(*node) bool { return true }, func(lane *node) {
 		head := m.tasks.at(lane.head)

@@ -163,7 +163,7 @@ func (c *checker) queues() {
 		}
 		c.expect(part, 0, "the bytes of the tasks that count for the quota", int64(q.bytes), bytes[q.number])
 		c.history(part, &q.history)
-		if m.isIdle(q) && !m.idle.has(q.number) {
+		if m.isQueueIdle(q) && !m.idle.has(q.number) {
 			c.report(part, 0, "it is idle but not marked as evictable")
 		}
 		if dead := q.settings.DeadLetterQueue; dead != "" && dead != q.name {
@@ -190,7 +190,7 @@ func (c *checker) history(part string, h *history) {
 			c.report(part, 0, "block %d of the history is out of order", i)
 		}
 	}
-	for _, e := range h.erased {
+	for _, e := range h.erasedRanges {
 		if e.first >= e.next || e.next > h.next {
 			c.report(part, 0, "a deletion refers to a sequence beyond the end of the history")
 		}
@@ -251,8 +251,8 @@ func (c *checker) requests() {
 	if l.entries.len() > maxRequests {
 		c.report("requests", 0, "%d are kept, but the limit is %d", l.entries.len(), maxRequests)
 	}
-	if end := l.first + uint64(l.entries.len()); l.saved > end {
-		c.report("requests", 0, "requests below %d are marked as saved, but the next sequence is %d", l.saved, end)
+	if end := l.first + uint64(l.entries.len()); l.firstUnsaved > end {
+		c.report("requests", 0, "requests below %d are marked as saved, but the next sequence is %d", l.firstUnsaved, end)
 	}
 }
 
@@ -294,12 +294,12 @@ func (c *checker) audit() {
 		c.report("audit", 0, "the first record is %d, not %d", records[0].Sequence, first)
 	}
 	for i := range a.kept {
-		if e := &a.kept[i]; e.sequence >= first || sha256.Sum256(e.value[:e.hashed]) != e.hash {
+		if e := &a.kept[i]; e.sequence >= first || sha256.Sum256(e.value[:e.hashedLen]) != e.hash {
 			c.report("audit", 0, "record %d of the reserve was modified, or does not precede record %d", e.sequence, first)
 		}
 	}
-	if a.saved > a.end() {
-		c.report("audit", 0, "the records below %d are marked as saved, but the next sequence is %d", a.saved, a.end())
+	if a.savedBelow > a.nextSequence() {
+		c.report("audit", 0, "the records below %d are marked as saved, but the next sequence is %d", a.savedBelow, a.nextSequence())
 	}
 }
 

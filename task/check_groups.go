@@ -108,7 +108,7 @@ func (c *checker) schedules() {
 	bytes, runs := 0, 0
 	for i, s := range x.sorted {
 		bytes, runs = bytes+s.size(), runs+len(s.runs.ended)
-		if !s.runs.valid() {
+		if !s.runs.isValid() {
 			c.report("schedule "+s.name, 0, "its recorded runs are out of order, or do not match its last success")
 		}
 		if x.byName[s.name] != s || x.byID[s.id] != s || i > 0 && x.sorted[i-1].name >= s.name {
@@ -134,7 +134,7 @@ func (c *checker) schedules() {
 			c.report("schedule "+s.name, 0, "it is out of order in the heap of due schedules")
 		}
 	}
-	c.expect("schedules", 0, "the number of recorded runs", int64(x.runs), int64(runs))
+	c.expect("schedules", 0, "the number of recorded runs", int64(x.runCount), int64(runs))
 	c.expect("schedules", 0, "the bytes of definitions", int64(x.bytes), int64(bytes))
 	c.expect("schedules", 0, "the number of schedules", int64(len(x.byID)), int64(len(x.sorted)))
 	checkHashes(c, "schedules", &c.m.schedules.hashes, slices.Values(c.m.schedules.sorted))
@@ -147,7 +147,7 @@ func (c *checker) taskHashes() {
 	var b []byte
 	c.each(func(_ slot, r *record) {
 		sum += r.hash
-		if r.flags&flagRehash != 0 {
+		if r.flags&flagNeedsRehash != 0 {
 			return
 		}
 		b = m.appendTask(b[:0], r)
@@ -181,7 +181,7 @@ func (c *checker) waiters() {
 	waiting := map[waiter]bool{}
 	for q := range m.allQueues() {
 		least := waiter{}
-		for _, w := range q.waiting {
+		for _, w := range q.waitingCallbacks {
 			b := m.batches.byID[w.batch]
 			if b == nil {
 				continue

@@ -38,11 +38,11 @@ func (c *checker) leases() {
 		if s.digest != digest || s.tail != previous {
 			c.report("sessions", 0, "session %d has a wrong lease digest or list tail", id)
 		}
-		if s.runs != nil && !maps.Equal(s.runs, runs) {
+		if s.runningByQueue != nil && !maps.Equal(s.runningByQueue, runs) {
 			c.report("sessions", 0, "session %d has wrong per-queue lease counts", id)
 		}
 		for i := range s.queues {
-			if sq := &s.queues[i]; sq.wild != (sq.pattern != nil) || sq.wild && sq.pattern != m.patterns.all[sq.name] {
+			if sq := &s.queues[i]; sq.isPattern != (sq.pattern != nil) || sq.isPattern && sq.pattern != m.patterns.all[sq.name] {
 				c.report("sessions", 0, "the pattern %q of session %d isn't known", sq.name, id)
 			}
 		}
@@ -169,7 +169,7 @@ func (c *checker) parents() {
 func (c *checker) unique() {
 	m := c.m
 	c.each(func(_ slot, r *record) {
-		if r.flags&flagUnique == 0 {
+		if r.flags&flagHoldsUnique == 0 {
 			return
 		}
 		key := m.coldOf(r).uniqueKey
@@ -265,7 +265,7 @@ func (c *checker) journals() {
 		for _, e := range j.all() {
 			if value := m.cachedValue(valueKey{r.id, e.origin()}); value != nil && e.has(entryExternal) {
 				cached++
-				if !e.holds(value) {
+				if !e.hasValue(value) {
 					c.report("journals", r.id, "the cached value of entry %d is wrong", e.number())
 				}
 			}
@@ -297,7 +297,7 @@ func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
 	if at, armed := alarms[r.id]; st.cancel.At != 0 && (r.state != DeadLetter || st.cancel.At > c.m.now) && (!armed || at > st.cancel.At) {
 		c.report("journals", r.id, "its graceful cancellation has no alarm")
 	}
-	if st.undone && r.state != Running {
+	if st.childFailureUndone && r.state != Running {
 		c.report("journals", r.id, "it has an undone failure, but no lease")
 	}
 	if missed, _ := st.missed.decode(); len(missed) > MaxMissedSteps || len(missed) > 0 && j == nil {

@@ -232,7 +232,7 @@ func (c *checker) fairKeys() {
 	c.expect("fair keys", 0, "the number of keys with tasks that aren't known", 0, int64(len(pending)+len(running)))
 	listed := 0
 	for q := range m.allQueues() {
-		c.expect("queue "+q.name, 0, "the number of fair keys with pending tasks", int64(q.active), active[q.number])
+		c.expect("queue "+q.name, 0, "the number of fair keys with pending tasks", int64(q.activeKeys), active[q.number])
 		for t := range m.fairKeys.of(q) {
 			listed++
 			c.expect("fair key "+t.at.key, 0, "its queue", int64(t.at.queue), int64(q.number))
@@ -258,7 +258,7 @@ func (c *checker) singletons() {
 		case r.state == Running:
 			running[key]++
 		}
-		if r.flags&flagHoldsKey != 0 {
+		if r.flags&flagHoldsSingleton != 0 {
 			if r.flags&flagOrdered == 0 || r.state == DeadLetter || holders[key] != 0 {
 				c.report("singleton keys", r.id, "it wrongly holds key %q of queue %s", key.key, m.queueOf(r).name)
 			}

@@ -17,7 +17,16 @@ import (
 //
 // A generation is the set of changes between two calls of Freeze. While the frozen generation is
 // captured and written, new changes go to the current generation. A task of the frozen generation
-// is captured before it changes again, so the checkpoint describes a single moment.
+// is captured before it changes again, so the checkpoint describes a single moment. For example,
+// with tasks A and B, and with record.gen in the last two columns:
+//
+//	                                                    A  B
+//	A and B change in generation 1                      1  1
+//	Freeze: generation 1 is frozen, and 2 is current    1  1
+//	B is about to change: touch captures the old B      1  2
+//	Capture encodes A, and skips B                      0  2
+//
+// This checkpoint has A and the old B. The new B goes into the next checkpoint.
 //
 // In the state file, tasks are stored apart from everything else, such as queues and sessions,
 // which is stored as Records. To evict a payload is to free its copy in memory once it is on disk.
@@ -105,7 +114,7 @@ type dirtySet struct {
 
 	// The tasks that have changed in the current generation.
 	tasks        []slot       // a slot may have been freed or reused
-	hashed       int          // tasks[:hashed] have been included in the state hash
+	hashedCount  int          // tasks[:hashedCount] have been included in the state hash
 	changedAgain series[slot] // tasks that changed again after they were hashed
 	removed      []ID         // tasks that are in the state file but no longer in memory
 	reimported   []ID         // imported tasks, which may be live although they are in removed
@@ -118,23 +127,23 @@ type dirtySet struct {
 	deletedQueues []HistoryTrim  // history trims for deleted queues
 
 	// The checkpoint in progress.
-	cp        *Checkpoint        // nil from Committed until the next Freeze
-	frozenGen uint8              // generation being captured, or 0
-	frozen    []slot             // tasks changed in that generation
-	next      int                // index of the next task in frozen to capture
-	captured  series[TaskChange] // moved to cp.Tasks by Frozen
-	sorted    bool               // Frozen has completed cp
-	unshed    int                // number of leading tasks in cp that Shed has not examined yet
+	checkpoint    *Checkpoint        // nil from Committed until the next Freeze
+	frozenGen     uint8              // generation being captured, or 0
+	frozenTasks   []slot             // tasks changed in that generation
+	nextToCapture int                // index of the next task in frozenTasks to capture
+	captured      series[TaskChange] // moved to checkpoint.Tasks by Frozen
+	isComplete    bool               // Frozen has completed the checkpoint
+	leftToShed    int                // Shed has yet to examine checkpoint.Tasks[:leftToShed]
 
-	// dormant lists the tasks in cp that sleep or wait for a signal, and are not due soon. Shed evicts
-	// their payloads and journal values regardless of the memory budget.
+	// dormant lists the checkpoint's tasks that sleep or wait for a signal, and are not due soon.
+	// Shed evicts their payloads and journal values regardless of the memory budget.
 	dormant []ID
 
 	// The memory that copyBytes allocates from.
-	chunk  []byte   // current chunk
-	chunks [][]byte // all chunks of this generation
-	spare  [][]byte // chunks for reuse
-	old    [][]byte // chunks of the frozen generation
+	chunk        []byte   // current chunk
+	chunks       [][]byte // all chunks of this generation
+	spareChunks  [][]byte // chunks for reuse
+	frozenChunks [][]byte // chunks of the frozen generation
 }
 
 const (
@@ -155,7 +164,7 @@ func newDirtySet() dirtySet {
 
 // markRemoved records that a task has left memory.
 func (d *dirtySet) markRemoved(rec *record) {
-	if rec.flags&flagOnDisk != 0 {
+	if rec.hasFlag(flagOnDisk) {
 		d.removed = append(d.removed, rec.id)
 	}
 }
@@ -172,12 +181,12 @@ func (d *dirtySet) copyBytes(value []byte) []byte {
 
 // newChunk replaces the current chunk with an empty one that has room for size bytes.
 func (d *dirtySet) newChunk(size int) {
-	switch last := len(d.spare) - 1; {
+	switch last := len(d.spareChunks) - 1; {
 	case size > encodeChunkSize:
 		d.chunk = make([]byte, 0, size)
 	case last >= 0:
-		d.chunk = d.spare[last][:0]
-		d.spare = d.spare[:last]
+		d.chunk = d.spareChunks[last][:0]
+		d.spareChunks = d.spareChunks[:last]
 	default:
 		d.chunk = make([]byte, 0, encodeChunkSize)
 	}
@@ -192,17 +201,18 @@ func (m *Machine) touch(slot slot, rec *record) {
 
 	// The frozen checkpoint needs the version from before this change.
 	dirty := &m.dirty
-	if dirty.frozenGen != 0 && rec.gen == dirty.frozenGen {
+	awaitsCapture := dirty.frozenGen != 0 && rec.gen == dirty.frozenGen
+	if awaitsCapture {
 		m.capture(rec)
 	}
 
 	// A task is in dirty.tasks only once per generation. If it has been hashed since it was added, a
 	// further change needs another list to get it hashed again.
-	hashedSinceChange := rec.gen == dirty.gen && rec.flags&flagRehash == 0
+	hashedSinceChange := rec.gen == dirty.gen && !rec.hasFlag(flagNeedsRehash)
 	if hashedSinceChange {
 		dirty.changedAgain.push(slot)
 	}
-	rec.flags |= flagRehash // after capture, which hashes the old version and clears the flag
+	rec.flags |= flagNeedsRehash // after capture, which hashes the old version and clears the flag
 	if rec.gen == dirty.gen {
 		return
 	}
@@ -211,10 +221,10 @@ func (m *Machine) touch(slot slot, rec *record) {
 	rec.gen = dirty.gen
 	dirty.tasks = append(dirty.tasks, slot)
 	dirty.bytes += recordOverhead
-	if rec.cold != 0 {
+	if rec.cold != 0 { // the task has rarely used (cold) fields; see slab.go
 		dirty.bytes += m.arena.size(rec.cold)
 	}
-	if rec.flags&flagPayloadOnDisk == 0 || rec.payloadLen <= InlinePayload {
+	if !rec.hasFlag(flagPayloadOnDisk) || rec.payloadLen <= InlinePayload {
 		dirty.bytes += int(rec.payloadLen)
 	}
 }
@@ -226,30 +236,31 @@ func (m *Machine) DirtyBytes() int { return m.dirty.bytes }
 // must have been ended with Committed.
 func (m *Machine) Freeze() {
 	dirty := &m.dirty
-	if dirty.cp != nil {
+	if dirty.checkpoint != nil {
 		panic("task: Freeze before the last checkpoint was committed")
 	}
 
-	dirty.cp = &Checkpoint{Deleted: dirty.erased, Bytes: dirty.bytes}
-	dirty.sorted = false
+	dirty.checkpoint = &Checkpoint{Deleted: dirty.erased, Bytes: dirty.bytes}
+	dirty.isComplete = false
 	m.encodeRest()
-	dirty.cp.versions = dirty.versions
+	dirty.checkpoint.versions = dirty.versions
 	dirty.versions = series[Record]{}
 
 	m.freezeRemovals()
 	m.freezeHistory()
-	dirty.nextGeneration()
+	dirty.beginGeneration()
 }
 
 // freezeRemovals passes the removed tasks to the new checkpoint. There may be millions, so they are
 // not processed here: Frozen does that without the lock.
 func (m *Machine) freezeRemovals() {
-	checkpoint := m.dirty.cp
+	checkpoint := m.dirty.checkpoint
 	checkpoint.removed = m.dirty.removed
 
 	// An imported task that is still live is rewritten instead of deleted.
 	for _, id := range m.dirty.reimported {
-		if m.index.get(id) == 0 {
+		isLive := m.index.get(id) != 0
+		if !isLive {
 			continue
 		}
 		if checkpoint.reimported == nil {
@@ -261,7 +272,7 @@ func (m *Machine) freezeRemovals() {
 
 // freezeHistory moves the finished tasks and history trims of all queues to the new checkpoint.
 func (m *Machine) freezeHistory() {
-	checkpoint := m.dirty.cp
+	checkpoint := m.dirty.checkpoint
 	for queue := range m.allQueues() {
 		if len(queue.recent) > 0 {
 			chunk := HistoryChunk{Queue: queue.number, Tasks: queue.recent}
@@ -280,22 +291,22 @@ func (m *Machine) freezeHistory() {
 	m.recent.freeze()
 }
 
-// nextGeneration makes the current generation the frozen one, and begins an empty one.
-func (d *dirtySet) nextGeneration() {
+// beginGeneration makes the current generation the frozen one, and begins an empty one.
+func (d *dirtySet) beginGeneration() {
 	d.frozenGen = d.gen
 	d.gen = 3 - d.gen // alternates between 1 and 2
-	d.frozen, d.tasks = d.tasks, d.frozen[:0]
-	d.next = 0
+	d.frozenTasks, d.tasks = d.tasks, d.frozenTasks[:0]
+	d.nextToCapture = 0
 
-	d.hashed = 0
+	d.hashedCount = 0
 	d.changedAgain = series[slot]{}
 	d.removed = nil
 	d.reimported = nil
 	d.erased = nil
 	d.bytes = 0
 
-	d.keepLast()
-	d.old = d.chunks
+	d.storeCurrentChunk()
+	d.frozenChunks = d.chunks
 	d.chunks = nil
 	d.chunk = nil
 }
@@ -305,21 +316,21 @@ func (d *dirtySet) nextGeneration() {
 // changes it.
 func (m *Machine) Capture(n int) bool {
 	dirty := &m.dirty
-	for ; n > 0 && dirty.next < len(dirty.frozen); n-- {
-		rec := m.tasks.at(dirty.frozen[dirty.next])
-		dirty.next++
+	for ; n > 0 && dirty.nextToCapture < len(dirty.frozenTasks); n-- {
+		rec := m.tasks.at(dirty.frozenTasks[dirty.nextToCapture])
+		dirty.nextToCapture++
 		if rec.gen == dirty.frozenGen { // otherwise it has been captured already
 			m.capture(rec)
 		}
 	}
-	if dirty.next < len(dirty.frozen) {
+	if dirty.nextToCapture < len(dirty.frozenTasks) {
 		return false
 	}
 
 	dirty.frozenGen = 0
-	if cap(dirty.frozen) > maxSpareSlots {
-		dirty.frozen = nil
-		dirty.next = 0
+	if cap(dirty.frozenTasks) > maxSpareSlots {
+		dirty.frozenTasks = nil
+		dirty.nextToCapture = 0
 	}
 	return true
 }
@@ -333,45 +344,45 @@ func (m *Machine) capture(rec *record) {
 	// The copies must be released with the frozen checkpoint, so copyBytes is switched to the frozen
 	// generation's chunks while it makes them.
 	currentChunk, currentChunks := dirty.chunk, dirty.chunks
-	dirty.chunk, dirty.chunks = dirty.last(), dirty.old
+	dirty.chunk, dirty.chunks = dirty.lastFrozenChunk(), dirty.frozenChunks
 	change := TaskChange{ID: rec.id}
 	change.Record = dirty.copyBytes(m.scratch)
 	switch {
 	case rec.payloadLen == 0:
-	case rec.flags&flagPayloadOnDisk != 0:
+	case rec.hasFlag(flagPayloadOnDisk):
 		change.KeepPayload = true
 	case rec.payload == 0: // a failure task whose payload is still that of the failed task
 		change.PayloadFrom = m.coldOf(rec).failure.ID
 	default:
 		change.Payload = dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
 	}
-	dirty.keepLast()
-	dirty.old = dirty.chunks
+	dirty.storeCurrentChunk()
+	dirty.frozenChunks = dirty.chunks
 	dirty.chunk, dirty.chunks = currentChunk, currentChunks
 
 	rec.flags |= flagOnDisk
 	if rec.payloadLen > 0 {
 		rec.flags |= flagPayloadOnDisk
 	}
-	if rec.flags&flagJournal != 0 && m.isDormant(rec) {
+	if rec.hasFlag(flagJournal) && m.isDormant(rec) {
 		dirty.dormant = append(dirty.dormant, rec.id)
 	}
 	rec.gen = 0 // the task has no uncaptured change
 	dirty.captured.push(change)
 }
 
-// last returns the frozen generation's current chunk.
-func (d *dirtySet) last() []byte {
-	if n := len(d.old); n > 0 {
-		return d.old[n-1]
+// lastFrozenChunk returns the frozen generation's current chunk.
+func (d *dirtySet) lastFrozenChunk() []byte {
+	if n := len(d.frozenChunks); n > 0 {
+		return d.frozenChunks[n-1]
 	}
 	return nil
 }
 
-// keepLast stores d.chunk as the last element of d.chunks. Appending to d.chunk does not update the
-// length of that element, so this is needed before d.chunk is replaced by another generation's
-// chunk.
-func (d *dirtySet) keepLast() {
+// storeCurrentChunk stores d.chunk as the last element of d.chunks. Appending to d.chunk does not
+// update the length of that element, so this is needed before d.chunk is replaced by another
+// generation's chunk.
+func (d *dirtySet) storeCurrentChunk() {
 	if n := len(d.chunks); n > 0 {
 		d.chunks[n-1] = d.chunk
 	}
@@ -381,18 +392,18 @@ func (d *dirtySet) keepLast() {
 // Committed.
 func (m *Machine) Frozen() *Checkpoint {
 	dirty := &m.dirty
-	if dirty.cp == nil || dirty.frozenGen != 0 {
+	if dirty.checkpoint == nil || dirty.frozenGen != 0 {
 		panic("task: Frozen without a captured checkpoint")
 	}
-	if !dirty.sorted {
-		dirty.complete()
+	if !dirty.isComplete {
+		dirty.completeCheckpoint()
 	}
-	return dirty.cp
+	return dirty.checkpoint
 }
 
-// complete fills in the tasks and records of the captured checkpoint, in their final order.
-func (d *dirtySet) complete() {
-	checkpoint := d.cp
+// completeCheckpoint fills in the tasks and records of the captured checkpoint, in their final order.
+func (d *dirtySet) completeCheckpoint() {
+	checkpoint := d.checkpoint
 	tasks := make([]TaskChange, 0, d.captured.len()+len(checkpoint.removed))
 	for i := range d.captured.len() {
 		tasks = append(tasks, *d.captured.at(i))
@@ -412,8 +423,8 @@ func (d *dirtySet) complete() {
 
 	slices.SortFunc(tasks, func(a, b TaskChange) int { return cmp.Compare(a.ID, b.ID) })
 	checkpoint.Tasks = tasks
-	d.unshed = len(tasks)
-	d.sorted = true
+	d.leftToShed = len(tasks)
+	d.isComplete = true
 }
 
 // Shed evicts payloads that the frozen checkpoint has made durable, until the cached bytes are
@@ -433,13 +444,13 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 	}
 	dirty.dormant = nil
 
-	for ; dirty.unshed > 0 && m.resident > payloadBudget; n-- {
+	for ; dirty.leftToShed > 0 && m.resident > payloadBudget; n-- {
 		if n == 0 {
 			return false
 		}
-		dirty.unshed--
-		if change := &dirty.cp.Tasks[dirty.unshed]; len(change.Payload) > 0 {
-			m.evict(change.ID)
+		dirty.leftToShed--
+		if change := &dirty.checkpoint.Tasks[dirty.leftToShed]; len(change.Payload) > 0 {
+			m.evictPayload(change.ID)
 		}
 	}
 	return true
@@ -451,28 +462,30 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 func (m *Machine) Committed(payloadBudget int) {
 	dirty := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)
-	m.evictResults(dirty.cp.Records)
-	m.evictValues(dirty.cp.Records, payloadBudget)
+	m.evictResults(dirty.checkpoint.Records)
+	m.evictValues(dirty.checkpoint.Records, payloadBudget)
 
-	dirty.cp = nil
-	m.recent.committed()
+	dirty.checkpoint = nil
+	m.recent.clearFrozen()
 
-	for _, chunk := range dirty.old {
-		if cap(chunk) == encodeChunkSize && len(dirty.spare) < maxSpareChunks {
-			dirty.spare = append(dirty.spare, chunk)
+	for _, chunk := range dirty.frozenChunks {
+		if cap(chunk) == encodeChunkSize && len(dirty.spareChunks) < maxSpareChunks {
+			dirty.spareChunks = append(dirty.spareChunks, chunk)
 		}
 	}
-	dirty.old = nil
+	dirty.frozenChunks = nil
 }
 
-// evict releases the memory of a task's payload, if the task is live and its payload is on disk.
-func (m *Machine) evict(id ID) {
+// evictPayload releases the memory of a task's payload, if the task is live and its payload is on
+// disk.
+func (m *Machine) evictPayload(id ID) {
 	slot := m.index.get(id)
 	if slot == 0 {
 		return
 	}
 	rec := m.tasks.at(slot)
-	if rec.payload == 0 || rec.flags&flagPayloadOnDisk == 0 {
+	inMemory := rec.payload != 0
+	if !inMemory || !rec.hasFlag(flagPayloadOnDisk) {
 		return
 	}
 

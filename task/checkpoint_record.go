@@ -97,8 +97,8 @@ func (m *Machine) Prepare(n int) bool {
 // unprepared returns how many records Freeze would have to encode.
 func (m *Machine) unprepared() int {
 	requests := &m.requests
-	unsaved := int(requests.end() - max(requests.saved, requests.first))
-	return m.dirty.records.order.len() + len(requests.deleted) + unsaved
+	unsaved := int(requests.end() - max(requests.firstUnsaved, requests.first))
+	return m.dirty.records.order.len() + len(requests.toDelete) + unsaved
 }
 
 // encodeNext encodes the current version of one changed record. It returns false if there is none.
@@ -116,21 +116,21 @@ func (m *Machine) encodeNext() bool {
 
 	// No marked record is left. Delete the responses that the request log has dropped.
 	requests := &m.requests
-	if last := len(requests.deleted) - 1; last >= 0 {
-		d.addVersion(KindRequest, requestKey(requests.deleted[last]), nil)
-		requests.deleted = requests.deleted[:last]
+	if last := len(requests.toDelete) - 1; last >= 0 {
+		d.addVersion(KindRequest, requestKey(requests.toDelete[last]), nil)
+		requests.toDelete = requests.toDelete[:last]
 		return true
 	}
 
 	// Then save the new responses, skipping any that were dropped before they were saved.
-	requests.saved = max(requests.saved, requests.first)
-	if requests.saved == requests.end() {
+	requests.firstUnsaved = max(requests.firstUnsaved, requests.first)
+	if requests.firstUnsaved == requests.end() {
 		return false
 	}
-	next := requests.entries.at(int(requests.saved - requests.first))
+	next := requests.entries.at(int(requests.firstUnsaved - requests.first))
 	m.scratch = next.append(m.scratch[:0])
-	d.addVersion(KindRequest, requestKey(requests.saved), m.scratch)
-	requests.saved++
+	d.addVersion(KindRequest, requestKey(requests.firstUnsaved), m.scratch)
+	requests.firstUnsaved++
 	return true
 }
 

@@ -106,7 +106,7 @@ func TestHashAheadBoundsHash(t *testing.T) {
 	}
 	stale := func() (tasks int) {
 		m.index.after(0, func(s slot) bool {
-			tasks += b2i(m.tasks.at(s).flags&flagRehash != 0)
+			tasks += b2i(m.tasks.at(s).flags&flagNeedsRehash != 0)
 			return true
 		})
 		return tasks

@@ -500,8 +500,8 @@ func (m *Machine) setCold(r *record, c cold) {
 	if len(c.errors) > 0 {
 		r.flags |= flagErrors
 	}
-	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lost {
-		m.tasks.extend(r).lost = lost
+	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lostLeases {
+		m.tasks.extend(r).lostLeases = lost
 	}
 
 	before := m.tasks.cold.total

@@ -39,8 +39,8 @@ type Command interface {
 	// creates returns what the command creates if it is accepted, as far as its fields tell.
 	creates() creation
 
-	// needs reports to w what the command would add to the use of quotas, so that the leader can check
-	// the quotas before it proposes the command; see Machine.QuotaNeeds.
+	// needs reports to w what the command would add to the use of quotas, so that the leader can
+	// check the quotas before it proposes the command; see Machine.QuotaNeeds.
 	needs(w *needWalk)
 
 	// apply changes the state. Its behavior at a released feature level is frozen.
@@ -52,7 +52,7 @@ type Command interface {
 // predicts is exact only for a predictable command.
 type creation struct {
 	tasks     int
-	otherIDs  int // batches and bulk operations, which take their IDs from the same counter as tasks
+	otherIDs  int // batches and bulk operations, whose IDs come from the same counter as task IDs
 	sessions  uint64
 	producers uint64
 }

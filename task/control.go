@@ -98,7 +98,7 @@ func (c *SetKeyLimits) growth(m *Machine) (queueName string, bytes int) {
 // chargeControl yields the memory that a command would add to the quotas of its queue.
 func (w *needWalk) chargeControl(command control, kind NeedKind) {
 	queue, bytes := command.growth(w.m)
-	need := w.ofQueue(queue)
+	need := w.needOfQueue(queue)
 	need.Kind = kind
 	need.Adds.MemoryBytes = uint64(bytes)
 	w.yield(need)

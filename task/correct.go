@@ -46,7 +46,7 @@ func (c *Correct) decode(r *reader) {
 func (*Correct) opcode() opcode      { return opCorrect }
 func (c *Correct) level() uint32     { return max(LevelCorrectInPlace, keepLevel(c.KeepDependencies)) }
 func (*Correct) creates() creation   { return creation{} }
-func (c *Correct) needs(w *needWalk) { w.change(c) }
+func (c *Correct) needs(w *needWalk) { w.yieldChange(c) }
 
 func (c *Correct) apply(m *Machine) Result {
 	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
@@ -68,7 +68,7 @@ func (c *Correct) apply(m *Machine) Result {
 			return code
 		}
 		m.applyCorrection(s, r, q, c)
-		if suspended := m.isSuspended(r); c.Retry && (r.state != Blocked && !suspended || suspended && m.retriesStep(r)) {
+		if suspended := m.isSuspended(r); c.Retry && (r.state != Blocked && !suspended || suspended && m.hasStepToRetry(r)) {
 			return m.retryNow(s, r)
 		}
 		return OK
@@ -93,7 +93,7 @@ func (m *Machine) admitCorrection(r *record, c *Correct) (*queue, Code) {
 		return nil, Draining
 	case dead && !c.Retry: // a dead letter uses no quota and holds no key
 		return q, OK
-	case moves && !q.admits(size, nil), !moves && !q.admitsPayload(r, size):
+	case moves && !q.admits(size, nil), !moves && !q.admitsPayloadChange(r, size):
 		return nil, QueueFull
 	case dead && cold.uniqueKey != "":
 		if holder, _, free := m.claim(makeUniqueKey(q.number, cold.uniqueKey), UniqueReject); !free && holder.ID != r.id {

@@ -22,7 +22,7 @@ func (*Enqueue) opcode() opcode      { return opEnqueue }
 func (c *Enqueue) creates() creation { return creation{tasks: len(c.Tasks)} }
 
 func (c *Enqueue) level() uint32 {
-	level := max(levelOf(c.Tasks), ownerLevel(c.Owner))
+	level := max(levelOfTasks(c.Tasks), ownerLevel(c.Owner))
 	if c.Digest != 0 {
 		return max(level, LevelEnqueueDigest)
 	}
@@ -31,8 +31,8 @@ func (c *Enqueue) level() uint32 {
 
 func (c *Enqueue) needs(w *needWalk) {
 	for i := range c.Tasks {
-		need := w.newTask(&c.Tasks[i])
-		need.separate = true // a quota can refuse this task and admit the others
+		need := w.needOfTask(&c.Tasks[i])
+		need.refusableAlone = true // a quota can refuse this task and admit the others
 		w.yield(need)
 	}
 }
@@ -270,11 +270,11 @@ func (m *Machine) initCold(
 	}
 	if task.Batch != 0 && task.AddedBy.ID != 0 {
 		// If a schedule created the batch, a task that is added later belongs to the same run.
-		by.tick = m.tickOfAdder(task)
+		by.tick = m.inheritedTick(task)
 	}
 	if by.tick.schedule != "" {
 		cold.tick = by.tick
-		rec.flags |= flagScheduled
+		rec.flags |= flagFromSchedule
 	}
 	if w := by.workflow; w != nil {
 		cold.workflow = w.id

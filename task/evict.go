@@ -105,7 +105,7 @@ func (m *Machine) evictProducer() { m.dropProducer(m.producers[m.producersByUse.
 
 func (m *Machine) evictRequest() {
 	m.requests.evictedUntil = m.requests.entries.at(0).at
-	m.requests.drop()
+	m.requests.dropOldest()
 }
 
 // EvictFinished frees memory that only describes past work. The leader proposes it when a member is short of memory.

@@ -244,7 +244,7 @@ func (m *Machine) mayAdmitWaiters() bool {
 // stepRoomWaiters moves up to limit blocked failure tasks to their queues, oldest first and within the budget. It runs after each command,
 // so that producers cannot take the room first.
 func (m *Machine) stepRoomWaiters(limit int) {
-	if len(m.roomWaiters) == 0 || m.suspended() {
+	if len(m.roomWaiters) == 0 || m.isClusterSuspended() {
 		return
 	}
 	for i := range m.roomWaiters {

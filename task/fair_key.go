@@ -198,17 +198,17 @@ func (m *Machine) addPending(q *queue, t *fairKey) {
 	if t.pending > 1 {
 		return
 	}
-	q.active++
+	q.activeKeys++
 	if m.loading {
 		return
 	}
 	m.updateStanding(q, t)
-	if q.active == 1 {
-		q.turns = 0
+	if q.activeKeys == 1 {
+		q.lastTurn = 0
 		return
 	}
-	q.turns++
-	t.turn = q.turns
+	q.lastTurn++
+	t.turn = q.lastTurn
 	m.touchFairKey(t)
 }
 
@@ -218,7 +218,7 @@ func (m *Machine) removePending(q *queue, t *fairKey) {
 	if t.pending > 0 {
 		return
 	}
-	q.active--
+	q.activeKeys--
 	m.updateStanding(q, t)
 	if t.turn != 0 || t.used != 0 {
 		t.turn, t.used = 0, 0
@@ -230,13 +230,13 @@ func (m *Machine) removePending(q *queue, t *fairKey) {
 // chargeLease counts a lease against the key's turn and against the rate limits. It is called before the task is unlinked.
 func (m *Machine) chargeLease(q *queue, t *fairKey, rec *record) {
 	m.applyFloor(q, t)
-	if q.active > 1 {
+	if q.activeKeys > 1 {
 		m.touchFairKey(t)
 		t.used++
 		if t.used >= t.weight {
 			t.used = 0
-			q.turns++
-			t.turn = q.turns
+			q.lastTurn++
+			t.turn = q.lastTurn
 			m.updateShares(t)
 		}
 	}
@@ -258,7 +258,7 @@ func (m *Machine) changeRunning(r *record, change int) {
 	f := m.keysOf(r)
 	q := m.queueOf(r)
 	if g := m.singletonFor(q, f.singleton); g != nil {
-		if r.flags&flagHoldsKey != 0 {
+		if r.flags&flagHoldsSingleton != 0 {
 			g.holder = r.id
 		}
 		m.occupySingleton(g, change)

@@ -79,7 +79,7 @@ func (m *Machine) finishOne(outcome *Outcome) Item {
 	// Record what the worker has reported besides the outcome: which durable steps the handler
 	// used, whether the task reached the handler, and whether to hold its fair key (hold.go).
 	if outcome.UsedSteps && outcome.Kind != OutcomeComplete {
-		m.noteSteps(slot, rec)
+		m.noteStepStarted(slot, rec)
 	}
 	m.noteUnreached(slot, rec, outcome)
 	m.noteMissedSteps(slot, rec, outcome)
@@ -174,7 +174,7 @@ func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
 		m.noteRecovery(slot, rec)
 		m.suspendTask(slot, rec, outcome)
 	case OutcomeCrash:
-		m.workerDied(slot, rec, m.sessions.all[rec.owner].worker, string(outcome.Data))
+		m.countWorkerDeath(slot, rec, m.sessions.all[rec.owner].worker, string(outcome.Data))
 	}
 	return rec.state
 }

@@ -38,7 +38,7 @@ func (m *Machine) Hash() uint64 {
 
 func hashLiveTasks(m *Machine) uint64 {
 	d := &m.dirty
-	for _, s := range d.frozen[min(d.next, len(d.frozen)):] {
+	for _, s := range d.frozenTasks[min(d.nextToCapture, len(d.frozenTasks)):] {
 		m.rehash(s)
 	}
 	m.hashTasks(0)
@@ -105,8 +105,8 @@ func (m *Machine) hashAhead() {
 // those of dirty.changedAgain.
 func (m *Machine) hashTasks(keep int) {
 	d := &m.dirty
-	for ; len(d.tasks)-d.hashed > keep; d.hashed++ {
-		m.rehash(d.tasks[d.hashed])
+	for ; len(d.tasks)-d.hashedCount > keep; d.hashedCount++ {
+		m.rehash(d.tasks[d.hashedCount])
 	}
 	for d.changedAgain.len() > keep {
 		m.rehash(*d.changedAgain.at(0))
@@ -116,7 +116,7 @@ func (m *Machine) hashTasks(keep int) {
 
 // rehash hashes a task if it has changed since it was last hashed.
 func (m *Machine) rehash(s slot) {
-	if r := m.tasks.at(s); r.flags&flagRehash != 0 {
+	if r := m.tasks.at(s); r.flags&flagNeedsRehash != 0 {
 		m.scratch = m.appendTask(m.scratch[:0], r)
 		m.setHash(r, m.scratch)
 	}
@@ -127,7 +127,7 @@ func (m *Machine) setHash(r *record, encoded []byte) {
 	h := hashOf(uint64(r.id), encoded)
 	m.hashSum += h - r.hash
 	r.hash = h
-	r.flags &^= flagRehash
+	r.flags &^= flagNeedsRehash
 }
 
 // hashed is a record with its own contribution to the state hash.

@@ -9,11 +9,19 @@ package task
 // results of its tasks, so it holds the blocks that contain them: a held block may outlast the
 // retention, within limits.
 //
-// This file has archive, which adds a task, retain, which enforces the retention, and the deletion
-// of single tasks. history_recent.go reads the tasks that have not reached the state file yet.
+// This file has archive, which adds a task, enforceRetention, which applies the limits, and the
+// deletion of single tasks. history_recent.go reads the tasks that have not reached the state file
+// yet.
 
 // history is the in-memory accounting of a queue's finished tasks: their number, size and age, in
 // blocks. The tasks themselves are on disk. Tasks below the watermark are no longer readable.
+//
+// For example, with first = 101 and next = 221:
+//
+//	sequences:  1 to 100 | 101 to 150 | 151 to 200 | 201 to 220
+//	            dropped    blocks[0]    blocks[1]    blocks[2], the open block
+//
+// The next task to finish gets the sequence 221. Dropping blocks[0] sets first to 151.
 type history struct {
 	first   uint64         // the watermark: the oldest sequence that is kept
 	next    uint64         // the sequence of the next task that finishes
@@ -21,14 +29,14 @@ type history struct {
 	blocks  []historyBlock // oldest first; new tasks join the last one, the open block
 	trimmed bool           // the watermark moved since the last Freeze
 
-	// armed is the time of the alarm that will next enforce the retention, or 0 if there is none. It
+	// alarmAt is the time of the alarm that will next enforce the retention, or 0 if there is none. It
 	// is at or before the oldest block's deadline. Obsolete alarms of the queue may still be pending;
-	// retentionAlarm recognizes the current one by this time.
-	armed Time
+	// handleRetentionAlarm recognizes the current one by this time.
+	alarmAt Time
 
-	// erased has the sequences of the most recently deleted tasks, so that a repeated deletion is
-	// recognized. It is used from levelEraseOnce on.
-	erased []sequenceRange
+	// erasedRanges has the sequences of the most recently deleted tasks, so that a repeated
+	// deletion is recognized. It is used from levelEraseOnce on.
+	erasedRanges []sequenceRange
 
 	// corrections are changes to the times of finished tasks, oldest first. The stored records are
 	// never rewritten, so readers apply these changes.
@@ -62,7 +70,8 @@ const (
 
 func newHistory() history { return history{first: 1, next: 1} }
 
-// finishedOverhead approximates the size of a finished task on disk, without its record and payload.
+// finishedOverhead approximates the size of a finished task on disk, without its record and
+// payload.
 const finishedOverhead = 16
 
 // archive appends a task that is finishing to its queue's history.
@@ -90,29 +99,30 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 
 		// If the payload is not stored under this task's ID either, this is a failure task that still
 		// uses the payload of the failed task.
-		if rec.flags&flagPayloadOnDisk == 0 {
+		storedUnderOwnID := rec.flags&flagPayloadOnDisk != 0
+		if !storedUnderOwnID {
 			finished.PayloadFrom = m.coldOf(rec).failure.ID
 		}
 	}
 
 	// Until a checkpoint has written the task, readers find it in memory through m.recent.
-	// holdResult notes the task's sequence, so it must precede enterBlock, which advances the
+	// holdResult notes the task's sequence, so it must precede addToOpenBlock, which advances the
 	// sequence.
 	size := uint64(finished.recordBytes() + int(rec.payloadLen) + finishedOverhead)
 	queue.recent = append(queue.recent, finished)
 	m.recent.add(rec.id, recentRef{queue: queue.number, seq: finished.Sequence})
 	m.dirty.bytes += int(size)
 	m.holdResult(rec, queue)
-	m.enterBlock(queue, size)
+	m.addToOpenBlock(queue, size)
 
-	m.retain(queue)
+	m.enforceRetention(queue)
 	for _, quota := range queue.quotas {
 		m.trimHistory(quota, queue)
 	}
 }
 
-// enterBlock counts one more finished task of the given size.
-func (m *Machine) enterBlock(queue *queue, size uint64) {
+// addToOpenBlock counts one more finished task of the given size.
+func (m *Machine) addToOpenBlock(queue *queue, size uint64) {
 	history := &queue.history
 	history.next++
 	history.bytes += size
@@ -126,7 +136,7 @@ func (m *Machine) enterBlock(queue *queue, size uint64) {
 	block.bytes += size
 	block.last = m.now
 
-	if history.armed == 0 {
+	if history.alarmAt == 0 {
 		m.armRetention(queue)
 	}
 }
@@ -141,22 +151,23 @@ func (m *Machine) blockIsFull(queue *queue, block *historyBlock) bool {
 	} else if retained := queue.settings.RetentionTasks; retained > 0 {
 		limit = min(limit, max(retained/blockParts, 1))
 	}
-	return block.count >= limit || block.bytes >= queue.blockBytes() || m.now-block.start >= span
+	isOld := m.now-block.start >= span
+	return block.count >= limit || block.bytes >= queue.blockBytes() || isOld
 }
 
 func (q *queue) retentionAge() Duration {
 	return first(q.settings.RetentionAge, defaultRetentionAge)
 }
 
-// retain advances the watermark past the blocks that exceed the retention by age, count or size. It
-// drops nothing while the cluster is suspended after a restore.
-func (m *Machine) retain(queue *queue) {
+// enforceRetention advances the watermark past the blocks that exceed the retention by age, count
+// or size. It drops nothing while the cluster is suspended after a restore.
+func (m *Machine) enforceRetention(queue *queue) {
 	history := &queue.history
-	for len(history.blocks) > 0 && !m.suspended() && m.exceedsRetention(queue) {
+	for len(history.blocks) > 0 && !m.isClusterSuspended() && m.exceedsRetention(queue) {
 		m.dropOldestBlock(queue)
 	}
 
-	if len(history.blocks) > 0 && history.armed == 0 {
+	if len(history.blocks) > 0 && history.alarmAt == 0 {
 		m.armRetention(queue)
 	}
 }
@@ -208,21 +219,21 @@ func (q *queue) retentionDeadline() Time {
 
 // armRetention sets the alarm for the deadline of the oldest block.
 func (m *Machine) armRetention(queue *queue) {
-	queue.history.armed = queue.retentionDeadline()
-	m.alarms.push(alarm{at: queue.history.armed, kind: alarmRetention, id: uint64(queue.number)})
+	queue.history.alarmAt = queue.retentionDeadline()
+	m.alarms.push(alarm{at: queue.history.alarmAt, kind: alarmRetention, id: uint64(queue.number)})
 }
 
-// rearmRetention invalidates a queue's retention alarm if, after a change of retention, the alarm
-// may fire too late. The next call of retain sets a new alarm.
-func (m *Machine) rearmRetention(queue *queue) {
+// invalidateRetentionAlarm invalidates a queue's retention alarm if, after a change of retention,
+// the alarm may fire too late. The next call of enforceRetention sets a new alarm.
+func (m *Machine) invalidateRetentionAlarm(queue *queue) {
 	history := &queue.history
 	isStable := m.level >= levelStableRetentionAlarm
-	if !isStable || len(history.blocks) == 0 || queue.retentionDeadline() < history.armed {
-		history.armed = 0
+	if !isStable || len(history.blocks) == 0 || queue.retentionDeadline() < history.alarmAt {
+		history.alarmAt = 0
 	}
 }
 
-// retentionAlarm drops expired history.
+// handleRetentionAlarm drops expired history.
 //
 // Alarms are not stored, so members can have different ones: a restarted member has its alarm
 // exactly at the oldest block's deadline, and another member may still have an earlier one. A Tick
@@ -230,10 +241,10 @@ func (m *Machine) rearmRetention(queue *queue) {
 // block, the two members could drop it in different Ticks, and their states would differ. An alarm
 // that precedes the deadline is therefore set again for the deadline, even if both times have
 // passed.
-func (m *Machine) retentionAlarm(queue *queue, firedAt Time) {
+func (m *Machine) handleRetentionAlarm(queue *queue, firedAt Time) {
 	history := &queue.history
 	if m.level >= levelStableRetentionAlarm {
-		if firedAt != history.armed {
+		if firedAt != history.alarmAt {
 			return
 		}
 		if len(history.blocks) > 0 && queue.retentionDeadline() > firedAt {
@@ -242,8 +253,8 @@ func (m *Machine) retentionAlarm(queue *queue, firedAt Time) {
 		}
 	}
 
-	history.armed = 0
-	m.retain(queue)
+	history.alarmAt = 0
+	m.enforceRetention(queue)
 }
 
 // eraseFinished deletes a finished task, whether it is on disk or still in memory.
@@ -263,16 +274,16 @@ type recentRef struct {
 // recentIndex tracks the history changes that are not yet on disk: newly finished tasks and
 // deletions. It keeps the changes since the last Freeze apart from those in the frozen checkpoint.
 type recentIndex struct {
-	current, frozen       map[ID]recentRef
-	erased, erasingFrozen map[ID]struct{}
+	current, frozen      map[ID]recentRef
+	erased, erasedFrozen map[ID]struct{}
 }
 
 func newRecentIndex() recentIndex {
 	return recentIndex{
-		current:       map[ID]recentRef{},
-		frozen:        map[ID]recentRef{},
-		erased:        map[ID]struct{}{},
-		erasingFrozen: map[ID]struct{}{},
+		current:      map[ID]recentRef{},
+		frozen:       map[ID]recentRef{},
+		erased:       map[ID]struct{}{},
+		erasedFrozen: map[ID]struct{}{},
 	}
 }
 
@@ -293,23 +304,23 @@ func (x *recentIndex) get(id ID) (recentRef, bool) {
 }
 
 // freeze moves the current changes to the frozen checkpoint. The maps that it swaps in were emptied
-// by committed.
+// by clearFrozen.
 func (x *recentIndex) freeze() {
 	x.current, x.frozen = x.frozen, x.current
-	x.erased, x.erasingFrozen = x.erasingFrozen, x.erased
+	x.erased, x.erasedFrozen = x.erasedFrozen, x.erased
 }
 
-// committed forgets the changes of the frozen checkpoint, which the state file has.
-func (x *recentIndex) committed() {
+// clearFrozen forgets the changes of the frozen checkpoint, which the state file has.
+func (x *recentIndex) clearFrozen() {
 	clear(x.frozen)
-	clear(x.erasingFrozen)
+	clear(x.erasedFrozen)
 }
 
 // Erased reports whether a finished task was deleted by an entry that the state file does not
 // include yet.
 func (m *Machine) Erased(id ID) bool {
 	_, current := m.recent.erased[id]
-	_, frozen := m.recent.erasingFrozen[id]
+	_, frozen := m.recent.erasedFrozen[id]
 	return current || frozen
 }
 
@@ -319,32 +330,32 @@ type sequenceRange struct{ first, next uint64 }
 // maxErased is how many ranges of deleted tasks a queue remembers.
 const maxErased = 1024
 
-// erase records the deletion of a finished task, and returns false for a duplicate. Remembering
-// only recent deletions is enough: a proposer looks the task up first, so a duplicate arises only
-// from a deletion that is applied between that lookup and the proposer's command.
-func (h *history) erase(sequence uint64) bool {
-	for _, erased := range h.erased {
+// recordErasure records the deletion of a finished task, and returns false for a duplicate.
+// Remembering only recent deletions is enough: a proposer looks the task up first, so a duplicate
+// arises only from a deletion that is applied between that lookup and the proposer's command.
+func (h *history) recordErasure(sequence uint64) bool {
+	for _, erased := range h.erasedRanges {
 		if erased.first <= sequence && sequence < erased.next {
 			return false
 		}
 	}
 
 	// Bulk operations delete consecutive sequences, which extend the last range.
-	if n := len(h.erased); n > 0 && h.erased[n-1].next == sequence {
-		h.erased[n-1].next++
+	if n := len(h.erasedRanges); n > 0 && h.erasedRanges[n-1].next == sequence {
+		h.erasedRanges[n-1].next++
 		return true
 	}
 
-	if len(h.erased) == maxErased {
-		h.erased = append(h.erased[:0], h.erased[1:]...)
+	if len(h.erasedRanges) == maxErased {
+		h.erasedRanges = append(h.erasedRanges[:0], h.erasedRanges[1:]...)
 	}
-	h.erased = append(h.erased, sequenceRange{first: sequence, next: sequence + 1})
+	h.erasedRanges = append(h.erasedRanges, sequenceRange{first: sequence, next: sequence + 1})
 	return true
 }
 
 func (h *history) appendErased(b []byte) []byte {
-	b = appendUint(b, uint64(len(h.erased)))
-	for _, erased := range h.erased {
+	b = appendUint(b, uint64(len(h.erasedRanges)))
+	for _, erased := range h.erasedRanges {
 		b = appendUint(b, erased.first)
 		b = appendUint(b, erased.next-erased.first)
 	}
@@ -352,12 +363,12 @@ func (h *history) appendErased(b []byte) []byte {
 }
 
 func (h *history) readErased(r *reader) {
-	h.erased = make([]sequenceRange, r.uintMax(maxErased))
-	for i := range h.erased {
+	h.erasedRanges = make([]sequenceRange, r.uintMax(maxErased))
+	for i := range h.erasedRanges {
 		first := r.uint()
 		length := r.uint()
 		erased := sequenceRange{first: first, next: first + length}
-		h.erased[i] = erased
+		h.erasedRanges[i] = erased
 		if erased.first >= erased.next || erased.next > h.next {
 			r.fail()
 		}

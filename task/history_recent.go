@@ -47,7 +47,7 @@ func (m *Machine) recentLists(number uint32, from uint64) (lists [2][]Finished) 
 	if number == 0 || int(number) >= len(m.queues) {
 		return lists
 	}
-	if cp := m.dirty.cp; cp != nil {
+	if cp := m.dirty.checkpoint; cp != nil {
 		byQueue := func(c HistoryChunk, n uint32) int { return int(c.Queue) - int(n) }
 		if i, ok := slices.BinarySearchFunc(cp.History, number, byQueue); ok {
 			lists[0] = cp.History[i].Tasks

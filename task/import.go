@@ -79,7 +79,7 @@ func (c *ImportTasks) level() uint32 {
 
 func (c *ImportTasks) needs(w *needWalk) {
 	for i := range c.Tasks {
-		w.imported(&c.Tasks[i])
+		w.yieldImport(&c.Tasks[i])
 	}
 }
 

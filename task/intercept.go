@@ -31,7 +31,7 @@ func (m *Machine) alwaysAccepts(t *NewTask) bool {
 // isIndependent reports whether no other task, key, batch, workflow or schedule reacts to the end of a task.
 func (m *Machine) isIndependent(id ID) bool {
 	s := m.index.get(id)
-	return s == 0 || m.blockedOn[id] == nil && m.tasks.at(s).flags&(flagUnique|flagScheduled|flagWorkflow|flagBatch|flagJoined) == 0
+	return s == 0 || m.blockedOn[id] == nil && m.tasks.at(s).flags&(flagHoldsUnique|flagFromSchedule|flagWorkflow|flagBatch|flagJoined) == 0
 }
 
 // Skip consumes the IDs that a command would have assigned, so that later commands assign the same IDs as if it had been applied.

@@ -28,11 +28,11 @@ func (set risks) has(k risk) bool { return set&(1<<k) != 0 }
 func (s *slab) riskOf(r *record) risk {
 	x := s.extra(r)
 	switch {
-	case x.deaths >= 2, x.deaths == 1 && s.shape(r).maxDeaths <= 2, x.lost >= isolateAfterLost:
+	case x.deaths >= 2, x.deaths == 1 && s.shape(r).maxDeaths <= 2, x.lostLeases >= isolateAfterLost:
 		return riskHigh
 	case x.deaths == 1:
 		return riskDiedOnce
-	case x.lost == 1:
+	case x.lostLeases == 1:
 		return riskLostOnce
 	}
 	return riskNone

@@ -77,12 +77,19 @@ const (
 // journal is an encoded journal: a header, then the entries by ascending number. It is the last of
 // a task's cold fields, and aliases the arena until the task changes. Fields have fixed widths, so
 // that they can be updated in place.
+//
+//	journal:  | header | entry 1 | entry 2 | entry 5 |    (3 and 4 have been removed)
+//
+//	entry:    | fixed fields | name | length, extension | inline value |
+//	                                  only if extended    only if inline
+//
+// An entry's size follows from its own fields, so the entries are found by walking from the header.
 type journal []byte
 
 // Offsets in the header of a journal.
 const (
-	// journalLast is a uint32: the highest number that was assigned.
-	journalLast = 0
+	// journalLastNumber is a uint32: the highest number that was assigned.
+	journalLastNumber = 0
 	// journalCount is a uint32: the number of entries.
 	journalCount = 4
 	// journalRemaining is a uint32: how many awaited entries must finish before the task resumes.
@@ -125,6 +132,9 @@ func (j journal) setTime(offset int, t Time) {
 	binary.LittleEndian.PutUint64(j[offset:], uint64(t))
 }
 
+// hasRecordedWork reports whether a worker has added or changed an entry.
+func (j journal) hasRecordedWork() bool { return j.time(journalWrittenAt) != 0 }
+
 // all yields each entry with its offset. The journal must not be resized meanwhile.
 func (j journal) all() iter.Seq2[int, entry] {
 	return func(yield func(int, entry) bool) {
@@ -144,9 +154,9 @@ func (j journal) at(offset int) entry {
 	return e[:e.size()]
 }
 
-// named returns the offset and the entry with the given kind and name. The entry is nil if there is
-// none.
-func (j journal) named(kind EntryKind, name string) (int, entry) {
+// findByName returns the offset and the entry with the given kind and name. The entry is nil if
+// there is none.
+func (j journal) findByName(kind EntryKind, name string) (int, entry) {
 	for offset, e := range j.all() {
 		if e.kind() == kind && string(e.name()) == name {
 			return offset, e
@@ -177,12 +187,12 @@ func (j journal) valid() bool {
 	}
 
 	return count == j.get(journalCount) &&
-		last <= j.get(journalLast) &&
+		last <= j.get(journalLastNumber) &&
 		values == int(j.get(journalValueBytes))
 }
 
 // entry is one encoded journal entry: fixed fields, the name, an optional extension, and the value
-// if it is inline.
+// if it is inline. The extension is data that only some entries need; see entryExtended.
 type entry []byte
 
 // Offsets in an entry.
@@ -199,12 +209,12 @@ const (
 	// entryRef is a uint64: the deadline of a sleep or signal, the ID of a child, the revision of a
 	// checkpoint, or the failureRef of a failed step.
 	entryRef = 24
-	// entryLen is a uint32: the size of the value. The value of a failed entry is the error text,
+	// entryValueLen is a uint32: the size of the value. The value of a failed entry is the error text,
 	// followed by its detail.
-	entryLen = 32
+	entryValueLen = 32
 
-	entrySum     = 36 // uint32: the CRC-32C of the value
-	entryReached = 40 // uint32: the order in which the handler reached it; see entry.position
+	entryValueSum = 36 // uint32: the CRC-32C of the value
+	entryPosition = 40 // uint32: the order in which the handler reached it; see entry.position
 
 	entryHeader = 44 // the size of the fixed fields
 )
@@ -222,9 +232,9 @@ const (
 	entryReopened
 	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
 	// kind of the entry. A signal or message can have an envelope, which is its delivery metadata. A
-	// race has its candidates, which are the entries that it waits for. A sleep can have plainSleep,
-	// and a checkpoint its save number. A step whose error has a detail has the beginning of its
-	// error text, which the history keeps even if the detail is large.
+	// race has its candidates, which are the entries that it waits for. A sleep can have
+	// plainSleepExtension, and a checkpoint its save number. A step whose error has a detail has
+	// the beginning of its error text, which the history keeps even if the detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark, which adds detail to the state, for example that a
@@ -254,8 +264,8 @@ func (e entry) started() Time      { return Time(binary.LittleEndian.Uint64(e[en
 func (e entry) ended() Time        { return Time(binary.LittleEndian.Uint64(e[entryEnded:])) }
 func (e entry) ref() uint64        { return binary.LittleEndian.Uint64(e[entryRef:]) }
 func (e entry) setRef(v uint64)    { binary.LittleEndian.PutUint64(e[entryRef:], v) }
-func (e entry) valueLen() int      { return int(binary.LittleEndian.Uint32(e[entryLen:])) }
-func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entrySum:]) }
+func (e entry) valueLen() int      { return int(binary.LittleEndian.Uint32(e[entryValueLen:])) }
+func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entryValueSum:]) }
 func (e entry) nameEnd() int       { return entryHeader + int(e[entryNameLen]) + 1 }
 func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
 
@@ -263,8 +273,8 @@ func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
 // Positions and entry numbers come from the same counter, and are equal unless the entry replaces
 // an earlier one or is a signal that arrived early. The position of such a signal is 0 until the
 // handler reaches it.
-func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryReached:]) }
-func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReached:], p) }
+func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryPosition:]) }
+func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryPosition:], p) }
 
 // size returns the length of the encoded entry. e may include later entries.
 func (e entry) size() int {
@@ -286,8 +296,8 @@ func (e entry) valueStart() int {
 	return n
 }
 
-// inline returns the value, or nothing if it is stored elsewhere.
-func (e entry) inline() []byte { return e[e.valueStart():] }
+// inlineValue returns the value, or nothing if it is stored elsewhere.
+func (e entry) inlineValue() []byte { return e[e.valueStart():] }
 
 // extension returns the entry's extension, or nil.
 func (e entry) extension() []byte {
@@ -297,8 +307,8 @@ func (e entry) extension() []byte {
 	return e[e.nameEnd()+extensionHeader : e.valueStart()]
 }
 
-// extended returns a copy of e up to its name, followed by the extension unless that is empty.
-func (e entry) extended(extension []byte) entry {
+// withExtension returns a copy of e up to its name, followed by the extension unless that is empty.
+func (e entry) withExtension(extension []byte) entry {
 	out := make(entry, 0, e.nameEnd()+extensionSize(len(extension)))
 	out = append(out, e[:e.nameEnd()]...)
 	out[entryFlags] &^= entryExtended
@@ -352,19 +362,21 @@ func (e entry) validExtension() bool {
 
 // detailLen returns the size of the error detail at the end of a failed step's value.
 func (e entry) detailLen() int {
-	if e.kind() != EntryStep || e.state() != EntryFailed || !e.has(entryExtended) {
+	if !e.isFailedStep() || !e.has(entryExtended) {
 		return 0
 	}
-	return int(min(e.ref()&math.MaxUint32, uint64(e.valueLen())))
+	size := e.ref() & math.MaxUint32 // see failureRef
+	return int(min(size, uint64(e.valueLen())))
 }
 
 // refRun is set in the ref of a step whose failure was written with JournalWrite.Run. That option
 // means that the handler sees only the final failure.
 const refRun = 1 << 32
 
-func (e entry) failedInRun() bool {
-	return e.kind() == EntryStep && e.state() == EntryFailed && e.ref()&refRun != 0
-}
+func (e entry) isFailedStep() bool { return e.kind() == EntryStep && e.state() == EntryFailed }
+
+// failedInRun reports whether the entry is a step whose failure was written with JournalWrite.Run.
+func (e entry) failedInRun() bool { return e.isFailedStep() && e.ref()&refRun != 0 }
 
 // storedBytes is how much the value counts towards MaxJournalValueBytes.
 func (e entry) storedBytes() int {
@@ -386,8 +398,13 @@ func (e entry) deadline() Time {
 	return 0
 }
 
-// expectUntil sets the deadline of a pending child.
-func (e entry) expectUntil(t Time) { binary.LittleEndian.PutUint64(e[entryEnded:], uint64(t)) }
+// setDeadline sets the deadline of a sleep, or of a wait for a signal.
+func (e entry) setDeadline(t Time) { e.setRef(uint64(t)) }
+
+// setImportDeadline sets the deadline of a pending child.
+func (e entry) setImportDeadline(t Time) {
+	binary.LittleEndian.PutUint64(e[entryEnded:], uint64(t))
+}
 
 // child returns the task of a child entry, or 0 for other kinds.
 func (e entry) child() ID {
@@ -397,20 +414,20 @@ func (e entry) child() ID {
 	return 0
 }
 
-// holds reports whether the entry's value has the size and checksum of the given one.
-func (e entry) holds(value []byte) bool {
+// hasValue reports whether the entry's value has the size and checksum of the given one.
+func (e entry) hasValue(value []byte) bool {
 	return e.valueLen() == len(value) && e.valueSum() == crc32.Checksum(value, castagnoli)
 }
 
-// with returns a copy of e that has the given state, end time and value, and is neither awaited nor
-// marked. storage is entryExternal, entryOmitted, or 0 for an inline value.
-func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
+// withOutcome returns a copy of e that has the given state, end time and value, and is neither
+// awaited nor marked. storage is entryExternal, entryOmitted, or 0 for an inline value.
+func (e entry) withOutcome(state EntryState, ended Time, value []byte, storage byte) entry {
 	out := append(entry(nil), e[:e.valueStart()]...)
 	out[entryState] = byte(state)
 	out[entryFlags] = storage | e[entryFlags]&entryExtended
 	binary.LittleEndian.PutUint64(out[entryEnded:], uint64(ended))
-	out.setLen(len(value))
-	binary.LittleEndian.PutUint32(out[entrySum:], crc32.Checksum(value, castagnoli))
+	out.setValueLen(len(value))
+	binary.LittleEndian.PutUint32(out[entryValueSum:], crc32.Checksum(value, castagnoli))
 	if storage == 0 {
 		out = append(out, value...)
 	}
@@ -422,7 +439,7 @@ func (e entry) omitValue() {
 	e[entryFlags] = e[entryFlags]&^(entryAwaited|entryExternal) | entryOmitted
 }
 
-func (e entry) setLen(n int) { binary.LittleEndian.PutUint32(e[entryLen:], uint32(n)) }
+func (e entry) setValueLen(n int) { binary.LittleEndian.PutUint32(e[entryValueLen:], uint32(n)) }
 
 // valid reports whether the fixed fields of an entry from the disk are consistent.
 func (e entry) valid() bool {
@@ -443,12 +460,14 @@ func (e entry) valid() bool {
 	return false // both flags are set
 }
 
+func (r *record) hasJournal() bool { return r.flags&flagJournal != 0 }
+
 // The following functions change a task's journal, and the caller must have called touch for the
 // task. Each may move the journal in the arena.
 
 // journalOf returns a task's journal, or nil.
 func (m *Machine) journalOf(rec *record) journal {
-	if rec.flags&flagJournal == 0 {
+	if !rec.hasJournal() {
 		return nil
 	}
 	return m.coldOf(rec).journal
@@ -456,7 +475,7 @@ func (m *Machine) journalOf(rec *record) journal {
 
 // openJournal returns a task's journal, which it creates if necessary.
 func (m *Machine) openJournal(rec *record) journal {
-	if rec.flags&flagJournal == 0 {
+	if !rec.hasJournal() {
 		cold := m.coldOf(rec)
 		cold.journal = make(journal, journalHeader)
 		m.setCold(rec, cold)
@@ -465,8 +484,9 @@ func (m *Machine) openJournal(rec *record) journal {
 	return m.journalOf(rec)
 }
 
-// splice replaces length bytes at an offset of the task's journal, and returns the new journal.
-func (m *Machine) splice(
+// spliceJournal replaces length bytes at an offset of the task's journal, and returns the new
+// journal.
+func (m *Machine) spliceJournal(
 	rec *record, journal journal, offset, length int, replacement []byte,
 ) journal {
 	old := m.coldBytes(rec)
@@ -479,7 +499,8 @@ func (m *Machine) splice(
 	var frame [binary.MaxVarintLen64]byte
 	prefix := binary.PutUvarint(frame[:], uint64(len(old)))
 	newPrefix := binary.PutUvarint(frame[:], uint64(size))
-	if newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(rec.cold) {
+	fitsInPlace := newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(rec.cold)
+	if fitsInPlace {
 		item := m.arena.get(rec.cold, m.arena.size(rec.cold))
 		copy(item, frame[:prefix])
 		if len(replacement) != length {
@@ -503,15 +524,15 @@ func (m *Machine) appendEntry(
 	rec *record, kind EntryKind, name string, started Time, ref uint64, extension []byte,
 ) (journal, int) {
 	journal := m.openJournal(rec)
-	journal.add(journalLast, 1)
+	journal.add(journalLastNumber, 1)
 	journal.add(journalCount, 1)
 
-	entry := newEntry(kind, name, journal.get(journalLast), started, ref)
+	entry := newEntry(kind, name, journal.get(journalLastNumber), started, ref)
 	if len(extension) > 0 {
-		entry = entry.extended(extension)
+		entry = entry.withExtension(extension)
 	}
 	offset := len(journal)
-	return m.splice(rec, journal, offset, 0, entry), offset
+	return m.spliceJournal(rec, journal, offset, 0, entry), offset
 }
 
 // setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is
@@ -534,9 +555,9 @@ func (m *Machine) setEntry(
 		m.putValue(valueKey{rec.id, old.origin()}, value)
 	}
 
-	entry := old.with(state, ended, value, storage)
+	entry := old.withOutcome(state, ended, value, storage)
 	journal.add(journalValueBytes, entry.storedBytes())
-	return m.splice(rec, journal, offset, len(old), entry)
+	return m.spliceJournal(rec, journal, offset, len(old), entry)
 }
 
 // dropValue releases the value of an entry that is about to be replaced or removed, and updates the
@@ -567,43 +588,43 @@ func (m *Machine) removeEntries(rec *record, remove func(entry) bool) {
 	}
 
 	if first != 0 {
-		m.splice(rec, journal, first, len(journal)-first, kept)
+		m.spliceJournal(rec, journal, first, len(journal)-first, kept)
 	}
 }
 
 // journalUsage holds the quantities that the limits of a journal apply to.
 type journalUsage struct {
-	entries, bytes, values int
-	last                   uint32 // the highest number that was assigned
+	entries, bytes, valueBytes int
+	lastNumber                 uint32 // the highest number that was assigned
 }
 
 func (j journal) usage() journalUsage {
 	return journalUsage{
-		entries: int(j.get(journalCount)),
-		bytes:   len(j),
-		values:  int(j.get(journalValueBytes)),
-		last:    j.get(journalLast),
+		entries:    int(j.get(journalCount)),
+		bytes:      len(j),
+		valueBytes: int(j.get(journalValueBytes)),
+		lastNumber: j.get(journalLastNumber),
 	}
 }
 
 func (u *journalUsage) remove(e entry) {
 	u.entries--
 	u.bytes -= len(e)
-	u.values -= e.storedBytes()
+	u.valueBytes -= e.storedBytes()
 }
 
-// admits reports whether one more entry fits in the journal.
-func (u journalUsage) admits(limits *bounds, name string, value []byte) bool {
-	return u.fits(limits, entryHeader+len(name), len(value))
+// fitsEntry reports whether one more entry fits in the journal.
+func (u journalUsage) fitsEntry(limits *bounds, name string, value []byte) bool {
+	return u.fitsSizes(limits, entryHeader+len(name), len(value))
 }
 
-// fits reports whether one more entry fits in the journal. size is the length of the entry without
-// its value, and valueSize is the length of the value.
-func (u journalUsage) fits(limits *bounds, size, valueSize int) bool {
+// fitsSizes reports whether one more entry fits in the journal. size is the length of the entry
+// without its value, and valueSize is the length of the value.
+func (u journalUsage) fitsSizes(limits *bounds, size, valueSize int) bool {
 	return u.entries < limits.journalEntries &&
 		u.bytes+size <= maxJournalBytes &&
-		u.values+valueSize <= limits.journalValueBytes &&
-		u.last < math.MaxUint32
+		u.valueBytes+valueSize <= limits.journalValueBytes &&
+		u.lastNumber < math.MaxUint32
 }
 
 // validEntry reports whether a name and a value are within the limits of one entry.

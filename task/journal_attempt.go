@@ -21,8 +21,11 @@ const MaxStepAttempt = 1<<(64-refAttemptShift) - 1
 // refAttemptShift is the position of the attempt's number in the ref of a failed step.
 const refAttemptShift = 33
 
-// failureRef returns the ref of a failed step. From the lowest bit, it has 32 bits for the size of
-// the error's detail, the bit refRun, and the number of the attempt.
+// failureRef returns the ref of a failed step:
+//
+//	bits 0 to 31    the size of the error's detail
+//	bit 32          refRun
+//	bits 33 to 63   the number of the attempt
 func failureRef(detailLen uint32, run bool, attempt uint32) uint64 {
 	ref := uint64(detailLen)
 	if run {
@@ -33,7 +36,7 @@ func failureRef(detailLen uint32, run bool, attempt uint32) uint64 {
 
 // attempt returns the number of the failed attempt of a step that waits for its retry, or 0.
 func (e entry) attempt() uint32 {
-	if e.kind() != EntryStep || e.state() != EntryFailed {
+	if !e.isFailedStep() {
 		return 0
 	}
 	return uint32(e.ref() >> refAttemptShift)
@@ -42,20 +45,20 @@ func (e entry) attempt() uint32 {
 // Below LevelStepAttempts, and for workers before 0.6.0, the number of the attempt is part of the
 // error text, as in "attempt 2 failed: timeout".
 const (
-	attemptStart = "attempt "
-	attemptEnd   = " failed: "
+	attemptPrefixStart = "attempt "
+	attemptPrefixEnd   = " failed: "
 )
 
 // AttemptPrefix returns the start of an error from which workers before 0.6.0 read the number of a
 // step's attempt.
 func AttemptPrefix(attempt uint32) string {
-	return attemptStart + strconv.FormatUint(uint64(attempt), 10) + attemptEnd
+	return attemptPrefixStart + strconv.FormatUint(uint64(attempt), 10) + attemptPrefixEnd
 }
 
 // CutAttemptPrefix returns the attempt number in the prefix of text, and the rest of text. If there
 // is no valid prefix, or nothing follows it, it returns 0 and the whole text.
 func CutAttemptPrefix(text string) (attempt uint32, rest string) {
-	digits, _, _ := strings.Cut(strings.TrimPrefix(text, attemptStart), attemptEnd)
+	digits, _, _ := strings.Cut(strings.TrimPrefix(text, attemptPrefixStart), attemptPrefixEnd)
 	number, _ := strconv.ParseUint(digits, 10, 32)
 
 	// Comparing the text with the prefix for that number rejects every malformed prefix.
@@ -70,7 +73,8 @@ func CutAttemptPrefix(text string) (attempt uint32, rest string) {
 func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite) {
 	// The circuit breaker looks at the task's previous error, so it must be told before the new error
 	// is added.
-	m.breakers.noteFailure(m, rec, write.Attempt == 1, string(write.Value))
+	isFirstAttempt := write.Attempt == 1
+	m.breakers.noteFailure(m, rec, isFirstAttempt, string(write.Value))
 
 	cold := m.coldOf(rec)
 	cold.addError(AttemptError{
@@ -105,21 +109,26 @@ func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite)
 	m.touchQueue(m.queueOf(rec))
 }
 
-// retriedStep identifies the last failed attempt of a step. The zero value means that there is none.
-type retriedStep struct {
+// failedStepAttempt identifies the last failed attempt of a step. The zero value means that there
+// is none.
+type failedStepAttempt struct {
 	name    string
 	attempt uint32
 	at      Time
 }
 
-// lastRetried returns the step that failed last, of those whose attempts are numbered.
-func lastRetried(retries []stepRetry) retriedStep {
+// lastFailedAttempt returns the step that failed last, of those whose attempts are numbered.
+func lastFailedAttempt(retries []stepRetry) failedStepAttempt {
 	for _, retry := range slices.Backward(retries) {
 		if step := retry.step; step.attempt() != 0 {
-			return retriedStep{name: string(step.name()), attempt: step.attempt(), at: step.ended()}
+			return failedStepAttempt{
+				name:    string(step.name()),
+				attempt: step.attempt(),
+				at:      step.ended(),
+			}
 		}
 	}
-	return retriedStep{}
+	return failedStepAttempt{}
 }
 
 // FailingStep returns the last failed attempt of a step that is still being retried. StepAttempt is
@@ -145,11 +154,11 @@ func (t *Task) FailingStep() (AttemptError, bool) {
 	}, true
 }
 
-func (e AttemptError) ofStep() bool { return e.Step != "" }
+func (e AttemptError) isStepError() bool { return e.Step != "" }
 
 // errorLevel is the level that the errors of an imported task need.
 func (t *ImportedTask) errorLevel() uint32 {
-	if slices.ContainsFunc(t.Errors, AttemptError.ofStep) {
+	if slices.ContainsFunc(t.Errors, AttemptError.isStepError) {
 		return LevelStepAttempts
 	}
 	return BaseLevel
@@ -162,6 +171,6 @@ func (t *ImportedTask) LimitTo(level uint32) {
 	t.Started = t.Started && level >= levelCarriedKeys
 	t.NewTask.LimitTo(level)
 	if level < t.errorLevel() {
-		t.Errors = slices.DeleteFunc(slices.Clone(t.Errors), AttemptError.ofStep)
+		t.Errors = slices.DeleteFunc(slices.Clone(t.Errors), AttemptError.isStepError)
 	}
 }

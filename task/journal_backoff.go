@@ -8,16 +8,24 @@ import (
 	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
-// A step that waits for its retry has two journal entries: its failure, and a sleep named "NAME
-// (retry)", which is its backoff. The write that records the step's result or its final failure
-// removes both.
+// A step that waits for its retry has two entries in the task's journal: its failure, and a sleep
+// named "NAME (retry)", which is its backoff. For example, while "charge" waits:
+//
+//	kind    name              state     other fields
+//	step    "reserve"         done      its result
+//	step    "charge"          failed    its error, and the number of the attempt
+//	sleep   "charge (retry)"  pending   the deadline at which "charge" runs again
+//
+// The write that records the result or the final failure of "charge" removes the last two entries.
 //
 // A handler can also give an ordinary sleep such a name. Its worker then sets
-// JournalWrite.PlainSleep, and the entry is stored with the extension plainSleep. Any other sleep
-// with such a name is a backoff.
+// JournalWrite.PlainSleep, and the entry is stored with plainSleepExtension. An extension is
+// optional data after an entry's name. Any other sleep with such a name is a backoff.
+//
+// An operator can end the backoffs early, so this file also applies the Retry command.
 
-// plainSleep is the extension of a sleep that is named like a backoff, but is not one.
-const plainSleep = "p"
+// plainSleepExtension is the extension of a sleep that is named like a backoff, but is not one.
+const plainSleepExtension = "p"
 
 // NamesBackoff reports whether an entry with this kind and name is a step's backoff, unless it is
 // marked as a plain sleep.
@@ -33,33 +41,37 @@ func (e *JournalEntry) BackoffOf(step string) bool {
 	return e.Kind == EntrySleep && !e.PlainSleep && e.Name == step+protocol.RetrySuffix
 }
 
-// delayedStep returns the name of the step whose backoff e is, or false if e is not a backoff.
-func (e entry) delayedStep() (name []byte, ok bool) {
-	if e.kind() != EntrySleep || e.has(entryExtended) {
+// stepOfBackoff returns the name of the step whose backoff e is, or false if e is not a backoff.
+func (e entry) stepOfBackoff() (name []byte, ok bool) {
+	if e.kind() != EntrySleep || e.isPlainSleep() {
 		return nil, false
 	}
 	return bytes.CutSuffix(e.name(), []byte(protocol.RetrySuffix))
 }
 
+// isPlainSleep reports whether a sleep is marked as plain. Any extension counts as the mark.
+func (e entry) isPlainSleep() bool { return e.has(entryExtended) }
+
 func (e entry) isBackoff() bool {
-	_, ok := e.delayedStep()
+	_, ok := e.stepOfBackoff()
 	return ok
 }
 
 // backoffOf returns the backoff of a step, or nil.
 func (j journal) backoffOf(step string) entry {
-	_, sleep := j.named(EntrySleep, step+protocol.RetrySuffix)
+	_, sleep := j.findByName(EntrySleep, step+protocol.RetrySuffix)
 	if sleep != nil && sleep.isBackoff() {
 		return sleep
 	}
 	return nil
 }
 
-// retrying returns the names of the steps that have a backoff. The failure of any other step is final.
-func (j journal) retrying() map[string]bool {
+// stepNamesWithBackoff returns the names of the steps that have a backoff. The failure of any other
+// step is final.
+func (j journal) stepNamesWithBackoff() map[string]bool {
 	names := map[string]bool{}
 	for _, entry := range j.all() {
-		if name, ok := entry.delayedStep(); ok {
+		if name, ok := entry.stepOfBackoff(); ok {
 			names[string(name)] = true
 		}
 	}
@@ -69,12 +81,12 @@ func (j journal) retrying() map[string]bool {
 // stepRetry is a failed step that will run again once its backoff has ended.
 type stepRetry struct{ step, backoff entry }
 
-// retries returns the steps that are being retried, in the order in which they failed. The entries
-// alias the journal.
-func (j journal) retries() (retries []stepRetry) {
+// stepRetries returns the steps that are being retried, in the order in which they failed. The
+// entries alias the journal.
+func (j journal) stepRetries() (retries []stepRetry) {
 	backoffs := map[string]entry{}
 	for _, entry := range j.all() {
-		if name, ok := entry.delayedStep(); ok && entry.state() != EntryCancelled {
+		if name, ok := entry.stepOfBackoff(); ok && entry.state() != EntryCancelled {
 			backoffs[string(name)] = entry
 		}
 	}
@@ -84,7 +96,7 @@ func (j journal) retries() (retries []stepRetry) {
 
 	for _, entry := range j.all() {
 		backoff := backoffs[string(entry.name())]
-		if backoff != nil && entry.kind() == EntryStep && entry.state() == EntryFailed {
+		if backoff != nil && entry.isFailedStep() {
 			retries = append(retries, stepRetry{step: entry, backoff: backoff})
 		}
 	}
@@ -96,7 +108,7 @@ func (j journal) retries() (retries []stepRetry) {
 // step. A missed step keeps its entries, because a later deploy may reach it again, but nothing is
 // retrying it.
 func (c *cold) activeRetries() []stepRetry {
-	retries := c.journal.retries()
+	retries := c.journal.stepRetries()
 	if len(retries) == 0 {
 		return nil
 	}
@@ -107,16 +119,19 @@ func (c *cold) activeRetries() []stepRetry {
 	})
 }
 
+// activeRetries is cold.activeRetries for a live task. The cold fields are a task's optional
+// fields, which include its journal and must be decoded before use.
 func (m *Machine) activeRetries(rec *record) []stepRetry {
-	if rec.flags&flagJournal == 0 {
+	if !rec.hasJournal() {
 		return nil
 	}
 	cold := m.coldOf(rec)
 	return cold.activeRetries()
 }
 
-// nextRetry returns when the earliest backoff that a suspended task waits for ends, or 0.
-func nextRetry(retries []stepRetry) (at Time) {
+// earliestBackoffEnd returns the earliest deadline of the backoffs on which the task is suspended.
+// It returns 0 if the task is not suspended on any of them.
+func earliestBackoffEnd(retries []stepRetry) (at Time) {
 	for _, retry := range retries {
 		deadline := retry.backoff.deadline()
 		if retry.backoff.has(entryAwaited) && (at == 0 || deadline < at) {
@@ -134,7 +149,7 @@ func (*Retry) creates() creation { return creation{} }
 
 func (c *Retry) needs(walk *needWalk) {
 	for _, id := range c.IDs {
-		walk.change(&Correct{ID: id, Retry: true})
+		walk.yieldChange(&Correct{ID: id, Retry: true})
 	}
 }
 
@@ -152,15 +167,15 @@ func (c *Retry) apply(m *Machine) Result {
 // again after it has run the steps.
 func (m *Machine) retryNow(slot slot, rec *record) Code {
 	waitsForParents := rec.state == Blocked && !m.isSuspended(rec)
-	if rec.state == Running || waitsForParents || !m.retriesStep(rec) {
+	if rec.state == Running || waitsForParents || !m.hasStepToRetry(rec) {
 		return m.retry(slot, rec)
 	}
 
 	// Move the deadlines of the backoffs to the present, so that expireEntries ends them.
 	m.touch(slot, rec)
-	for _, retry := range m.journalOf(rec).retries() {
+	for _, retry := range m.journalOf(rec).stepRetries() {
 		if backoff := retry.backoff; backoff.state() == EntryPending {
-			backoff.setRef(uint64(min(backoff.deadline(), m.now)))
+			backoff.setDeadline(min(backoff.deadline(), m.now))
 		}
 	}
 	m.expireEntries(slot, rec)
@@ -171,7 +186,7 @@ func (m *Machine) retryNow(slot slot, rec *record) Code {
 	return m.retry(slot, rec)
 }
 
-// retriesStep reports whether a task has a step that retryNow would run.
-func (m *Machine) retriesStep(rec *record) bool {
+// hasStepToRetry reports whether a task has a step that retryNow would run.
+func (m *Machine) hasStepToRetry(rec *record) bool {
 	return m.level >= LevelStepRepairs && len(m.activeRetries(rec)) > 0
 }

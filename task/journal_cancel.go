@@ -12,7 +12,7 @@ import (
 //  2. It is delivered once, as interrupted entries in the journal: the waits of the task
 //     (interrupt), or the step that the worker writes next (interruptsStep).
 //  3. The task is cancelled when its handler completes (endCompensated), or when the deadline
-//     passes (cancelAlarm).
+//     passes (handleCancelAlarm).
 //
 // To interrupt an entry is to record it as cancelled with markInterrupted, which is how the handler
 // learns of the cancellation. The time until the deadline is the grace period. A suspension is
@@ -30,8 +30,8 @@ type Cancellation struct {
 	Delivered uint32
 }
 
-// requested reports whether the cancellation waits to be delivered.
-func (c Cancellation) requested() bool { return c.Reason != NoReason && c.Delivered == 0 }
+// awaitsDelivery reports whether the cancellation waits to be delivered.
+func (c Cancellation) awaitsDelivery() bool { return c.Reason != NoReason && c.Delivered == 0 }
 
 func (c Cancellation) valid() bool {
 	if c == (Cancellation{}) {
@@ -54,8 +54,11 @@ func (r *reader) cancellation() Cancellation {
 	}
 }
 
-// deliveryPoint returns the value of Cancellation.Delivered for a delivery after the current entries.
-func (j journal) deliveryPoint() uint32 { return min(j.get(journalLast), math.MaxUint32-1) + 1 }
+// deliveryPoint returns the value of Cancellation.Delivered for a delivery after the current
+// entries.
+func (j journal) deliveryPoint() uint32 {
+	return min(j.get(journalLastNumber), math.MaxUint32-1) + 1
+}
 
 // Cancel implements Command.
 
@@ -92,7 +95,7 @@ func (c *Cancel) apply(m *Machine) Result {
 func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadline Time) {
 	steps := m.stepStateOf(rec)
 	extra := m.tasks.extra(rec)
-	mayHaveWorked := m.inProgress(rec) || m.mayHaveUnrecordedStep(rec)
+	mayHaveWorked := m.isInProgress(rec) || m.mayHaveUnrecordedStep(rec)
 	endsSooner := steps.cancel.At != 0 && steps.cancel.At <= deadline
 	if rec.state == DeadLetter || !mayHaveWorked || endsSooner {
 		return
@@ -103,7 +106,7 @@ func (m *Machine) requestCancellation(slot slot, rec *record, why Reason, deadli
 	// The running attempt began without knowing of the cancellation. Remember its token for
 	// cancelIfUncompensated, and have its worker notified.
 	if rec.state == Running && steps.cancel.Reason == NoReason && m.level >= LevelRun {
-		steps.unaware = extra.token
+		steps.tokenAtCancel = extra.token
 		m.effects.Cancelling = append(m.effects.Cancelling, StopRequest{
 			Session: m.sessions.all[rec.owner].id,
 			Lease:   LeaseRef{ID: rec.id, Token: extra.token},
@@ -128,15 +131,15 @@ func (m *Machine) mayHaveUnrecordedStep(rec *record) bool {
 	return m.level >= LevelRun && m.tasks.extra(rec).started != 0
 }
 
-// noteSteps remembers that an attempt has started a step. The step may have had an effect without
-// being recorded, so a later cancellation must let the handler compensate. Nothing needs to be
-// remembered if a worker has already written to the journal.
-func (m *Machine) noteSteps(slot slot, rec *record) {
+// noteStepStarted remembers that an attempt has started a step. The step may have had an effect
+// without being recorded, so a later cancellation must let the handler compensate. Nothing needs to
+// be remembered if a worker has already written to the journal.
+func (m *Machine) noteStepStarted(slot slot, rec *record) {
 	steps := m.stepStateOf(rec)
 	if m.level < LevelKnownSteps || steps.usedSteps {
 		return
 	}
-	if m.journalOf(rec).time(journalWrittenAt) != 0 {
+	if m.journalOf(rec).hasRecordedWork() {
 		return
 	}
 
@@ -148,7 +151,7 @@ func (m *Machine) noteSteps(slot slot, rec *record) {
 // Cancelling returns a session's leases whose graceful cancellations wait to be delivered.
 func (m *Machine) Cancelling(session uint64) []LeaseRef {
 	return m.leasesWhere(session, func(rec *record) bool {
-		return m.level >= LevelRun && m.stepStateOf(rec).cancel.requested()
+		return m.level >= LevelRun && m.stepStateOf(rec).cancel.awaitsDelivery()
 	})
 }
 
@@ -162,21 +165,21 @@ func (m *Machine) armCancellation(id ID, cancel Cancellation) {
 // offerCancellation lets a task act on its graceful cancellation as soon as possible. A task that
 // has no graceful cancellation, or is a dead letter, is cancelled at once.
 func (m *Machine) offerCancellation(slot slot, rec *record) {
-	if !m.windDown(slot, rec) {
+	if !m.hastenCancellation(slot, rec) {
 		_ = m.cancel(slot, rec) // cannot fail for a live task
 	}
 }
 
-// windDown hastens the delivery of a requested cancellation. It interrupts the waits of a suspended
-// task, and makes a scheduled task pending, so that either runs again soon. It leaves a shielded
-// suspension alone. It returns false if the task is not being cancelled gracefully.
-func (m *Machine) windDown(slot slot, rec *record) bool {
+// hastenCancellation hastens the delivery of a requested cancellation. It interrupts the waits of a
+// suspended task, and makes a scheduled task pending, so that either runs again soon. It leaves a
+// shielded suspension alone. It returns false if the task is not being cancelled gracefully.
+func (m *Machine) hastenCancellation(slot slot, rec *record) bool {
 	steps := m.stepStateOf(rec)
 	switch {
 	case steps.cancel.At == 0 || rec.state == DeadLetter:
 		return false
 
-	case !steps.cancel.requested(), steps.shielded && m.isSuspended(rec):
+	case !steps.cancel.awaitsDelivery(), steps.shielded && m.isSuspended(rec):
 		// The cancellation has been delivered, or must not interrupt this suspension.
 
 	case m.isSuspended(rec):
@@ -184,7 +187,7 @@ func (m *Machine) windDown(slot slot, rec *record) bool {
 		for e := range m.journalOf(rec).watched() {
 			numbers = append(numbers, e.number())
 		}
-		numbers = m.journalOf(rec).interruptible(numbers)
+		numbers = m.journalOf(rec).filterInterruptible(numbers)
 		if len(numbers) > 0 {
 			m.toPending(slot, rec)
 			m.interrupt(slot, rec, numbers)
@@ -207,6 +210,13 @@ func (m *Machine) setShielded(rec *record, shielded bool) {
 // Interrupting such a step would skip the compensation. The reaction counts as over once the
 // handler has saved a checkpoint, or has begun and completed a sleep or a wait for a signal.
 //
+// For example, the result changes as follows while a handler adds these entries:
+//
+//	1  step "reserve"  done     false
+//	2  step "charge"   failed   true: the failure is final, because it has no backoff
+//	3  step "release"  done     true: the reaction may have more steps
+//	4  checkpoint      done     false
+//
 // The function ignores the entries in the sorted list ignored. It also ignores failures that were
 // written with JournalWrite.Run, which marks a step whose retries the handler does not see. run
 // says that the next step has that option, in which case failed children and timeouts are ignored
@@ -225,9 +235,9 @@ func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 	}
 
 	// Look for a final failure after that point.
-	retrying := j.retrying()
+	retrying := j.stepNamesWithBackoff()
 	for _, entry := range j.all() {
-		if !entry.failed() || contains(ignored, entry.number()) || entry.failedInRun() {
+		if !entry.failed() || containsSorted(ignored, entry.number()) || entry.failedInRun() {
 			continue
 		}
 		switch {
@@ -253,13 +263,13 @@ func (m *Machine) interruptsStep(rec *record, change *change) bool {
 	if change.Stopped && cancel.Reason != NoReason {
 		return true
 	}
-	return cancel.requested() && !m.journalOf(rec).mayBeCompensating(change.forget, change.Run)
+	return cancel.awaitsDelivery() && !m.journalOf(rec).mayBeCompensating(change.forget, change.Run)
 }
 
-// interruptible returns the numbers of the given pending entries that a cancellation may interrupt.
-// While the handler may be compensating, it omits the retry sleeps of the steps that must not be
-// interrupted.
-func (j journal) interruptible(numbers []uint32) []uint32 {
+// filterInterruptible returns the numbers of the given pending entries that a cancellation may
+// interrupt. While the handler may be compensating, it omits the retry sleeps of the steps that
+// must not be interrupted.
+func (j journal) filterInterruptible(numbers []uint32) []uint32 {
 	if !j.mayBeCompensating(nil, false /* run */) {
 		return numbers
 	}
@@ -267,8 +277,8 @@ func (j journal) interruptible(numbers []uint32) []uint32 {
 	slices.Sort(numbers)
 	protectAll := j.mayBeCompensating(nil, true /* run */)
 	isProtected := func(step entry) bool { return protectAll || !step.failedInRun() }
-	_, sleeps := j.retriedSteps(numbers, isProtected)
-	return slices.DeleteFunc(numbers, func(n uint32) bool { return contains(sleeps, n) })
+	_, sleeps := j.stepsOfBackoffs(numbers, isProtected)
+	return slices.DeleteFunc(numbers, func(n uint32) bool { return containsSorted(sleeps, n) })
 }
 
 // Interrupted returns the entries of a task from DecodeFinished to which its cancellation was
@@ -284,38 +294,41 @@ func (m *Machine) interrupt(slot slot, rec *record, numbers []uint32) {
 	slices.Sort(numbers)
 	journal := m.journalOf(rec)
 	deadline := m.stepStateOf(rec).cancel.At
-	steps, sleeps := journal.retriedSteps(numbers, func(entry) bool { return true })
+	steps, sleeps := journal.stepsOfBackoffs(numbers, func(entry) bool { return true })
 
 	// The loop uses offsets instead of journal.all, because setEntry can resize the journal.
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		entry := journal.at(offset)
 		number := entry.number()
-		if contains(steps, number) || (contains(numbers, number) && !contains(sleeps, number)) {
+		isRetriedStep := containsSorted(steps, number)
+		if isRetriedStep || (containsSorted(numbers, number) && !containsSorted(sleeps, number)) {
 			m.abandonGracefully(rec, entry, deadline)
 			journal = m.setEntry(rec, journal, offset, EntryCancelled, m.now, nil)
 			journal.at(offset).setMark(markInterrupted)
 		}
 	}
 
-	m.removeEntries(rec, func(e entry) bool { return contains(sleeps, e.number()) })
+	m.removeEntries(rec, func(e entry) bool { return containsSorted(sleeps, e.number()) })
 	m.decideRaces(slot, rec)
 	m.noteDelivery(rec)
 }
 
-// retriedSteps finds the failed steps that selects accepts and whose retry sleeps are in the list
-// sorted. It returns the sorted numbers of these steps and of their sleeps.
-func (j journal) retriedSteps(sorted []uint32, selects func(entry) bool) (steps, sleeps []uint32) {
+// stepsOfBackoffs finds the failed steps whose backoffs are among the sorted entry numbers in
+// listed, and for which include returns true. It returns the sorted numbers of these steps and of
+// their backoffs.
+func (j journal) stepsOfBackoffs(
+	listed []uint32, include func(entry) bool,
+) (steps, sleeps []uint32) {
 	waits := map[string]uint32{} // the numbers of the retry sleeps, by the name of their step
 	for _, entry := range j.all() {
-		if name, ok := entry.delayedStep(); ok && contains(sorted, entry.number()) {
+		if name, ok := entry.stepOfBackoff(); ok && containsSorted(listed, entry.number()) {
 			waits[string(name)] = entry.number()
 		}
 	}
 
 	for _, entry := range j.all() {
 		sleep := waits[string(entry.name())]
-		isFailedStep := entry.kind() == EntryStep && entry.state() == EntryFailed
-		if sleep != 0 && isFailedStep && selects(entry) {
+		if sleep != 0 && entry.isFailedStep() && include(entry) {
 			steps = append(steps, entry.number())
 			sleeps = append(sleeps, sleep)
 		}
@@ -366,11 +379,11 @@ func (t *Task) CompensationUnfinished() bool {
 		!decodeStepState(t.steps).compensated
 }
 
-// nothingToCompensate returns the reason of a requested cancellation if the task has recorded no
+// immediateCancelReason returns the reason of a requested cancellation if the task has recorded no
 // work, and otherwise NoReason.
-func (m *Machine) nothingToCompensate(rec *record) Reason {
+func (m *Machine) immediateCancelReason(rec *record) Reason {
 	cancel := m.stepStateOf(rec).cancel
-	if cancel.requested() && m.journalOf(rec).time(journalWrittenAt) == 0 {
+	if cancel.awaitsDelivery() && !m.journalOf(rec).hasRecordedWork() {
 		return cancel.Reason
 	}
 	return NoReason
@@ -381,12 +394,15 @@ func (m *Machine) nothingToCompensate(rec *record) Reason {
 // before the request, it may have had an effect that the handler can compensate, so the task runs
 // again unless the failure is final.
 func (m *Machine) cancelIfUncompensated(slot slot, rec *record, final bool) bool {
-	why := m.nothingToCompensate(rec)
+	why := m.immediateCancelReason(rec)
 	if why == NoReason {
 		return false
 	}
-	if !final && m.stepStateOf(rec).unaware == m.tasks.extra(rec).token {
-		return false
+	if !final {
+		beganBeforeRequest := m.stepStateOf(rec).tokenAtCancel == m.tasks.extra(rec).token
+		if beganBeforeRequest {
+			return false
+		}
 	}
 
 	m.toFinished(slot, rec, Cancelled, why, nil)
@@ -396,7 +412,7 @@ func (m *Machine) cancelIfUncompensated(slot slot, rec *record, final bool) bool
 // delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a
 // requested cancellation.
 func (m *Machine) delayWithinGrace(rec *record, delay Duration) Duration {
-	if cancel := m.stepStateOf(rec).cancel; cancel.requested() && cancel.At != 0 {
+	if cancel := m.stepStateOf(rec).cancel; cancel.awaitsDelivery() && cancel.At != 0 {
 		// Wait for at most a quarter of the remaining grace period, and never for 0.
 		return min(delay, max((cancel.At-m.now)/4, 1))
 	}
@@ -413,9 +429,9 @@ func (m *Machine) dropPassedDeadline(rec *record) {
 	}
 }
 
-// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead
+// handleCancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead
 // letter stays for an operator.
-func (m *Machine) cancelAlarm(id ID, firedAt Time) bool {
+func (m *Machine) handleCancelAlarm(id ID, firedAt Time) bool {
 	slot := m.index.get(id)
 	if slot == 0 {
 		return false

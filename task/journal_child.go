@@ -226,7 +226,7 @@ func (m *Machine) cancelAbandoned(id ID) {
 		return
 	}
 
-	graceful := m.windDown(slot, child)
+	graceful := m.hastenCancellation(slot, child)
 	if graceful {
 		return
 	}

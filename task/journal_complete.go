@@ -30,8 +30,8 @@ func (*CompleteStep) level() uint32     { return LevelStepRepairs }
 func (*CompleteStep) creates() creation { return creation{} }
 
 func (c *CompleteStep) needs(w *needWalk) {
-	w.change(&Correct{ID: c.ID, Retry: true})
-	w.entry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
+	w.yieldChange(&Correct{ID: c.ID, Retry: true})
+	w.yieldJournalEntry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
 }
 
 func (c *CompleteStep) apply(m *Machine) Result {
@@ -65,13 +65,13 @@ func (c *CompleteStep) apply(m *Machine) Result {
 
 // admitResult returns the numbers of the entries that a supplied result replaces, or the reason for refusing it.
 func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, code Code) {
-	_, step := j.named(EntryStep, c.Name)
+	_, step := j.findByName(EntryStep, c.Name)
 	switch {
 	case step == nil:
 		return nil, NoSuchStep
 	case step.state() != EntryFailed:
 		return nil, StepNotFailing
-	case !contains(j.completable(), step.number()):
+	case !containsSorted(j.completable(), step.number()):
 		return nil, FailureHandled
 	}
 	usage := j.usage()
@@ -81,7 +81,7 @@ func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, co
 			replaced = append(replaced, e.number())
 		}
 	}
-	if !usage.admits(&m.bounds, c.Name, c.Result) {
+	if !usage.fitsEntry(&m.bounds, c.Name, c.Result) {
 		return nil, JournalFull
 	}
 	return replaced, OK
@@ -90,8 +90,8 @@ func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, co
 // completable returns the sorted numbers of the failed steps on whose failures no recorded work can depend. A worker confirms a failure
 // written with JournalWrite.Run before it continues. For any other final failure, only the absence of later entries proves that.
 func (j journal) completable() []uint32 {
-	retrying, numbers := j.retrying(), j.unmarkedFailures()
-	for _, r := range j.retries() {
+	retrying, numbers := j.stepNamesWithBackoff(), j.unmarkedFailures()
+	for _, r := range j.stepRetries() {
 		numbers = append(numbers, r.step.number())
 	}
 	return union(numbers, j.numbers(func(e entry) bool {
@@ -102,7 +102,7 @@ func (j journal) completable() []uint32 {
 
 // supplyResult changes the journal as the step's success would: the result gets a new number, and keeps the failure's position.
 func (m *Machine) supplyResult(r *record, c *CompleteStep, replaced []uint32) {
-	_, failure := m.journalOf(r).named(EntryStep, c.Name)
+	_, failure := m.journalOf(r).findByName(EntryStep, c.Name)
 	position := failure.position()
 	m.removeEntries(r, func(e entry) bool { return slices.Contains(replaced, e.number()) })
 	j, offset := m.appendEntry(r, EntryStep, c.Name, m.now, 0, nil)

@@ -82,7 +82,7 @@ func (j journal) toConfirm(numbers []uint32) (entries []entry, ok bool) {
 	numbers = slices.Sorted(slices.Values(numbers))
 	for _, e := range j.all() {
 		switch {
-		case !contains(numbers, e.number()):
+		case !containsSorted(numbers, e.number()):
 		case e.failed():
 			entries = append(entries, e)
 		case e.state() != EntryCancelled:
@@ -128,7 +128,7 @@ func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 		return
 	}
 	m.touch(s, r)
-	retrying, last := j.retrying(), uint32(0)
+	retrying, last := j.stepNamesWithBackoff(), uint32(0)
 	undecided := j.numbers(func(e entry) bool { return e.kind() == EntryStep && j.provisional(e) && !retrying[string(e.name())] })
 	for _, e := range open {
 		if !retrying[string(e.name())] {
@@ -154,7 +154,7 @@ func (m *Machine) undoChildFailure(s slot, r *record, j journal, offset int) jou
 	}
 	j.at(offset)[entryFlags] |= entryReopened
 	st := m.stepStateOf(r)
-	st.undone = true
+	st.childFailureUndone = true
 	m.setStepState(r, &st)
 	return m.journalOf(r)
 }
@@ -164,10 +164,10 @@ const undoneChild = "the task failed, and was retried after its parent had acted
 // settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures stand after all.
 func (m *Machine) settleUndone(r *record, restore bool) {
 	st := m.stepStateOf(r)
-	if !st.undone {
+	if !st.childFailureUndone {
 		return
 	}
-	st.undone = false
+	st.childFailureUndone = false
 	m.setStepState(r, &st)
 	j := m.journalOf(r)
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
@@ -214,11 +214,11 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 	}
 	j := m.journalOf(m.tasks.at(s))
 	last := j.unmarkedFailures()
-	retrying := j.retrying()
+	retrying := j.stepNamesWithBackoff()
 	var found []entry
 	for _, e := range j.all() {
 		switch step := e.kind() == EntryStep; {
-		case !e.failed() || contains(last, e.number()) || step && retrying[string(e.name())]:
+		case !e.failed() || containsSorted(last, e.number()) || step && retrying[string(e.name())]:
 		case !j.provisional(e) || step && e.number() < j.get(journalFurthest):
 			found = append(found, e)
 		}

@@ -84,10 +84,10 @@ func (j journal) appendInlined(b []byte, numbers []uint32, value func(entry) []b
 	for _, e := range j.all() {
 		start := len(b)
 		b = append(b, e...)
-		if !contains(numbers, e.number()) {
+		if !containsSorted(numbers, e.number()) {
 			continue
 		}
-		if v := value(e); e.holds(v) {
+		if v := value(e); e.hasValue(v) {
 			b[start+entryFlags] &^= entryExternal
 			b = append(b, v...)
 		} else {

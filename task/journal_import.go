@@ -25,13 +25,13 @@ func (t *NewTask) validSteps(b *bounds) bool {
 			return false
 		}
 		size := entryHeader + len(e.Name) + extensionSize(len(e.extension(nil)))
-		if !usage.fits(b, size, len(e.Value)) {
+		if !usage.fitsSizes(b, size, len(e.Value)) {
 			return false
 		}
 		names[identity{e.Kind, e.Name}], children[e.Child] = e.Kind != EntryMessage, true
 		usage.entries++
 		usage.bytes += size
-		usage.values += len(e.Value)
+		usage.valueBytes += len(e.Value)
 	}
 	return true
 }
@@ -63,7 +63,7 @@ func (e *JournalEntry) extension(j journal) []byte {
 	case e.DetailLen != 0:
 		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])
 	case e.PlainSleep:
-		return []byte(plainSleep)
+		return []byte(plainSleepExtension)
 	case e.SaveNumber != 0:
 		return encodeSaveNumber(e.SaveNumber)
 	}
@@ -101,13 +101,13 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 	var furthest uint32
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if j := m.openJournal(r); e.Number > j.get(journalLast) {
-			j.set(journalLast, e.Number-1)
+		if j := m.openJournal(r); e.Number > j.get(journalLastNumber) {
+			j.set(journalLastNumber, e.Number-1)
 		}
 		j, offset := m.appendEntry(r, e.Kind, e.Name, e.StartedAt, e.ref(), e.extension(m.journalOf(r)))
 		position, sent := e.Position, e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
 		if position == 0 && !sent {
-			position = j.get(journalLast)
+			position = j.get(journalLastNumber)
 		} else if e.Kind == EntryMessage {
 			position = 0
 		}
@@ -133,7 +133,7 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 		j.setTime(journalWriterStart, 0)
 	}
 	j.set(journalFurthest, furthest)
-	j.set(journalLast, max(j.get(journalLast), furthest))
+	j.set(journalLastNumber, max(j.get(journalLastNumber), furthest))
 }
 
 // LimitTo removes what a cluster at a lower feature level cannot store and does not need: it decides by time which failures stand, and its
@@ -196,7 +196,7 @@ func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
 			m.followMovedParent(child, r, e)
 			j = m.rejoin(s, r, j, offset)
 		} else if e.IsPendingChild() {
-			j.at(offset).expectUntil(e.Deadline)
+			j.at(offset).setImportDeadline(e.Deadline)
 		}
 		offset += len(j.at(offset))
 	}
@@ -242,7 +242,7 @@ func (m *Machine) rejoin(s slot, parent *record, j journal, offset int) journal 
 		return m.finishEntry(s, parent, j, offset, EntryFailed, []byte(m.deathText(child)))
 	default:
 		m.touch(s, parent)
-		e.expectUntil(0)
+		e.setImportDeadline(0)
 	}
 	return j
 }

@@ -152,13 +152,13 @@ func (e entry) carrying(from entry) entry {
 	if e.hasMailbox() {
 		mailbox = string(e.mailbox())
 	}
-	out := e.extended(newEnvelope(from.origin(), from.digest(), from.envelopeHas(envelopeStarts), mailbox))
+	out := e.withExtension(newEnvelope(from.origin(), from.digest(), from.envelopeHas(envelopeStarts), mailbox))
 	out[entryState] = byte(EntryDone)
 	out[entryFlags] = entryExtended | from[entryFlags]&(entryExternal|entryOmitted)
 	binary.LittleEndian.PutUint64(out[entryStarted:], uint64(min(e.started(), from.ended())))
 	copy(out[entryEnded:entryRef], from[entryEnded:])
-	copy(out[entryLen:entryReached], from[entryLen:])
-	return append(out, from.inline()...)
+	copy(out[entryValueLen:entryPosition], from[entryValueLen:])
+	return append(out, from.inlineValue()...)
 }
 
 // match gives the messages of a mailbox to the entries that wait for them, and reports whether it changed the journal. The caller calls
@@ -174,11 +174,11 @@ func (m *Machine) match(s slot, r *record, mailbox string) (changed bool) {
 		message, receiver := j.at(v.oldest), j.at(v.receiver)
 		received, progress := receiver.carrying(message), j.countEnd(r, receiver, EntryDone)
 		j.add(journalCount, -1)
-		j = m.splice(r, j, v.oldest, len(message), nil)
+		j = m.spliceJournal(r, j, v.oldest, len(message), nil)
 		if v.oldest < v.receiver {
 			v.receiver -= len(message)
 		}
-		m.splice(r, j, v.receiver, len(receiver), received)
+		m.spliceJournal(r, j, v.receiver, len(receiver), received)
 		changed = true
 		if progress {
 			m.noteProgress(s, r, EntrySignal)
@@ -210,18 +210,18 @@ func (m *Machine) newReturns(r *record) returns {
 func (t *returns) take(j journal, offset int, removed bool) journal {
 	e := j.at(offset)
 	message := newEntry(EntryMessage, string(e.mailbox()), 0, e.ended(), 0).carrying(e)
-	if t.usage.last == math.MaxUint32 || !removed && !t.usage.fits(&t.m.bounds, len(message)+maxRaceBytes, 0) {
+	if t.usage.lastNumber == math.MaxUint32 || !removed && !t.usage.fitsSizes(&t.m.bounds, len(message)+maxRaceBytes, 0) {
 		return j
 	}
 	t.usage.entries++
 	t.usage.bytes += len(message)
-	t.usage.last++
+	t.usage.lastNumber++
 	t.messages = append(t.messages, message)
-	cancelled := e.with(EntryCancelled, t.m.now, nil, 0)
+	cancelled := e.withOutcome(EntryCancelled, t.m.now, nil, 0)
 	if v := cancelled.envelope(); v != nil {
 		clear(v[:envelopeMailbox])
 	}
-	return t.m.splice(t.r, j, offset, len(e), cancelled) // the value stays, and so does journalValueBytes
+	return t.m.spliceJournal(t.r, j, offset, len(e), cancelled) // the value stays, and so does journalValueBytes
 }
 
 // deliver adds the messages to the journal again.
@@ -233,13 +233,13 @@ func (t *returns) deliver(s slot) {
 	var encoded []byte
 	var mailboxes []string
 	for _, e := range t.messages {
-		j.add(journalLast, 1)
-		binary.LittleEndian.PutUint32(e[entryNumber:], j.get(journalLast))
+		j.add(journalLastNumber, 1)
+		binary.LittleEndian.PutUint32(e[entryNumber:], j.get(journalLastNumber))
 		encoded = append(encoded, e...)
 		mailboxes = append(mailboxes, string(e.name()))
 	}
 	j.add(journalCount, len(t.messages))
-	j = t.m.splice(t.r, j, len(j), 0, encoded)
+	j = t.m.spliceJournal(t.r, j, len(j), 0, encoded)
 	waiting := map[string]bool{}
 	for _, e := range j.all() {
 		if e.kind() == EntrySignal && e.state() == EntryPending {
@@ -269,20 +269,20 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 			starts = starts || e.envelopeHas(envelopeStarts)
 			held++
 			heldUpTo = max(heldUpTo, e.origin())
-			left += uint32(b2i(e.origin() <= st.heldUpTo))
+			left += uint32(b2i(e.origin() <= st.lastMessageAtStart))
 		}
 	}
 	switch {
 	case !starts:
 		return false
-	case st.held != 0 && left >= st.held:
+	case st.messagesAtStart != 0 && left >= st.messagesAtStart:
 		m.fail(s, r, CausePermanent, neverReceived, 0)
 		return true
 	}
 	m.leave(s, r)
 	st = m.stepStateOf(r)
-	prefix := r.id.String() + "-" + strconv.FormatUint(uint64(m.journalOf(r).get(journalLast)), 10)
-	m.setStepState(r, &stepState{keyPrefix: prefix, digests: st.digests, cancel: st.cancel, held: held, heldUpTo: heldUpTo})
+	prefix := r.id.String() + "-" + strconv.FormatUint(uint64(m.journalOf(r).get(journalLastNumber)), 10)
+	m.setStepState(r, &stepState{keyPrefix: prefix, digests: st.digests, cancel: st.cancel, messagesAtStart: held, lastMessageAtStart: heldUpTo})
 	m.removeEntries(r, func(e entry) bool { return !e.isUnreceived() })
 	m.clearLostLeases(r)
 	x := m.tasks.extend(r)

@@ -44,7 +44,7 @@ func (j journal) admitsRace(candidates []uint32) bool {
 	numbers := slices.Compact(slices.Sorted(slices.Values(candidates)))
 	found, open := 0, false
 	for _, e := range j.all() {
-		if e.kind().canRace() && contains(numbers, e.number()) {
+		if e.kind().canRace() && containsSorted(numbers, e.number()) {
 			found, open = found+1, open || e.state() != EntryCancelled
 		}
 	}
@@ -68,7 +68,7 @@ func (j journal) withCandidates(selects func(entry) bool) iter.Seq[entry] {
 		}
 		slices.Sort(candidates)
 		for _, e := range j.all() {
-			if e.state() == EntryPending && !selects(e) && contains(candidates, e.number()) && !yield(e) {
+			if e.state() == EntryPending && !selects(e) && containsSorted(candidates, e.number()) && !yield(e) {
 				return
 			}
 		}
@@ -258,7 +258,7 @@ func (m *Machine) raceResult(r *record, race entry) (candidates []JournalEntry) 
 	}
 	j, numbers := m.journalOf(r), slices.Sorted(slices.Values(race.candidates()))
 	for _, e := range j.all() {
-		if !contains(numbers, e.number()) {
+		if !containsSorted(numbers, e.number()) {
 			continue
 		}
 		out := j.view(e)
@@ -274,5 +274,5 @@ func (m *Machine) raceResult(r *record, race entry) (candidates []JournalEntry) 
 
 // won reports whether e is the winner of a decided race.
 func (e entry) won(race entry) bool {
-	return e.mark() == markConfirmed && e.kind().canRace() && race.holds(winnerValue(e))
+	return e.mark() == markConfirmed && e.kind().canRace() && race.hasValue(winnerValue(e))
 }

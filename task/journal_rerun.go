@@ -43,7 +43,7 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 		if e.IsPendingChild() && e.Number < cancel.Delivered { // it is part of the cancelled work
 			e.end(EntryCancelled, t.FinishedAt, nil)
 		}
-		if !contains(removed, e.Number) && (e.Kind != EntryMessage || !e.Omitted) {
+		if !containsSorted(removed, e.Number) && (e.Kind != EntryMessage || !e.Omitted) {
 			plan.Steps = append(plan.Steps, e)
 			if e.Digest != 0 {
 				plan.Inherits.Digests = append(plan.Inherits.Digests, e.Digest)
@@ -75,7 +75,7 @@ func (j journal) undoneWithCancellation(from uint32) []uint32 {
 		return from == 0 && e.mark() == markInterrupted || e.number() >= from && cancelledChild
 	})
 	return union(ended, j.numbers(func(e entry) bool {
-		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(ended, n) })
+		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return containsSorted(ended, n) })
 	}))
 }
 

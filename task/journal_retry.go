@@ -11,7 +11,7 @@ import (
 // unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats although their worker did not say so:
 // those that are not waiting for a retry, and after which the handler has not continued.
 func (j journal) unmarkedFailures() (numbers []uint32) {
-	retrying := j.retrying()
+	retrying := j.stepNamesWithBackoff()
 	for _, e := range j.all() {
 		if e.kind() == EntryStep && e.state() == EntryFailed && e.mark() == unmarked && !retrying[string(e.name())] &&
 			e.number() >= j.get(journalFurthest) {
@@ -44,7 +44,7 @@ func (m *Machine) reopenFailures(s slot, r *record) {
 	failed := j.unmarkedFailures()
 	m.removeEntries(r, func(e entry) bool { // j stays valid during the callbacks
 		unspawned := e.kind() == EntryChild && e.child() == 0 && m.level >= LevelStepRules // its unique key was taken
-		return contains(failed, e.number()) || (e.state() == EntryTimedOut || unspawned && e.failed()) && j.unhandled(e)
+		return containsSorted(failed, e.number()) || (e.state() == EntryTimedOut || unspawned && e.failed()) && j.unhandled(e)
 	})
 	m.reopenSteps(s, r, markByOperator)
 	for _, id := range dead {
@@ -56,7 +56,7 @@ func (m *Machine) reopenFailures(s slot, r *record) {
 func (*Rewind) opcode() opcode      { return opRewind }
 func (c *Rewind) level() uint32     { return stepLevel(c.Only) }
 func (*Rewind) creates() creation   { return creation{} }
-func (c *Rewind) needs(w *needWalk) { w.change(&Correct{ID: c.ID, Retry: true}) }
+func (c *Rewind) needs(w *needWalk) { w.yieldChange(&Correct{ID: c.ID, Retry: true}) }
 
 func (c *Rewind) apply(m *Machine) Result {
 	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
@@ -105,7 +105,7 @@ func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
 		m.setStepState(r, &st)
 	}
 	m.removeEntries(r, func(e entry) bool {
-		if !contains(removed, e.number()) {
+		if !containsSorted(removed, e.number()) {
 			if e.position() >= from {
 				e.setPosition(0)
 			}
@@ -118,7 +118,7 @@ func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
 
 // failedChild returns the entry of the spawned child that c repeats alone, if that has failed.
 func (j journal) failedChild(c *Rewind) entry {
-	if _, e := j.named(EntryChild, c.Name); c.Only && e != nil && e.state() == EntryFailed && e.child() != 0 {
+	if _, e := j.findByName(EntryChild, c.Name); c.Only && e != nil && e.state() == EntryFailed && e.child() != 0 {
 		return e
 	}
 	return nil
@@ -142,7 +142,7 @@ func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
 	if e == nil {
 		return 0
 	}
-	offset, _ := j.named(EntryChild, c.Name)
+	offset, _ := j.findByName(EntryChild, c.Name)
 	kept = e.number()
 	switch child := m.liveChild(r, e); {
 	case child != nil:
@@ -164,17 +164,17 @@ func (j journal) repeated(c *Rewind) (removed []uint32, from uint32) {
 	removed, from = j.rewound(c.Name, c.Only)
 	var losers, races []uint32
 	for _, e := range j.all() {
-		if e.kind() == EntryRace && contains(removed, e.number()) {
+		if e.kind() == EntryRace && containsSorted(removed, e.number()) {
 			losers = append(losers, e.candidates()...)
 		}
 	}
 	slices.Sort(losers)
 	losers = slices.DeleteFunc(j.numbers(func(e entry) bool { return e.state() == EntryCancelled }), func(n uint32) bool {
-		return !contains(losers, n)
+		return !containsSorted(losers, n)
 	})
 	removed = union(removed, losers)
 	races = j.numbers(func(e entry) bool {
-		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(removed, n) })
+		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return containsSorted(removed, n) })
 	})
 	return union(removed, races), from
 }
@@ -230,7 +230,7 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
 		if remove {
 			removed = append(removed, e.number())
-		} else if e.state() == EntryCancelled && e.mark() != markInterrupted && !contains(raced, e.number()) {
+		} else if e.state() == EntryCancelled && e.mark() != markInterrupted && !containsSorted(raced, e.number()) {
 			losers[e.ended()] = append(losers[e.ended()], e.number())
 		}
 		if e.kind() == EntryStep {
@@ -256,7 +256,7 @@ func (j journal) raced() (numbers []uint32) {
 // views returns the entries with the sorted numbers, by position and without values.
 func (j journal) views(numbers []uint32) (entries []JournalEntry) {
 	for _, e := range j.all() {
-		if contains(numbers, e.number()) {
+		if containsSorted(numbers, e.number()) {
 			entries = append(entries, j.view(e))
 		}
 	}

@@ -34,7 +34,7 @@ func (m *Machine) KeyHolder(queue, key string) ID {
 // keepKey lets a task that is becoming a dead letter continue to receive the messages for its unique key, if it has a journal. A message
 // would otherwise start a second task without the first one's state. An enqueue may still take the key.
 func (m *Machine) keepKey(r *record) {
-	if m.level < LevelRun || r.flags&flagUnique == 0 || r.flags&flagJournal == 0 {
+	if m.level < LevelRun || r.flags&flagHoldsUnique == 0 || r.flags&flagJournal == 0 {
 		return
 	}
 	key, st := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey), m.stepStateOf(r)
@@ -55,7 +55,7 @@ func (m *Machine) dropKeptKey(s slot, r *record) {
 func (*Signal) opcode() opcode      { return opSignal }
 func (c *Signal) level() uint32     { return max(stepLevel(c.isMessage()), c.Start.level()) }
 func (*Signal) creates() creation   { return creation{} }
-func (c *Signal) needs(w *needWalk) { w.signal(c) }
+func (c *Signal) needs(w *needWalk) { w.yieldSignal(c) }
 
 func (c *Signal) apply(m *Machine) Result {
 	item := Item{ID: m.recipient(c)}
@@ -100,7 +100,7 @@ func (m *Machine) startWith(c *Signal) Item {
 	r := m.tasks.at(s)
 	item.Code, item.Other = m.post(s, r, c, mailboxView{}), SignalStarted
 	st := m.stepStateOf(r)
-	st.held, st.heldUpTo = 1, m.journalOf(r).get(journalLast)
+	st.messagesAtStart, st.lastMessageAtStart = 1, m.journalOf(r).get(journalLastNumber)
 	m.setStepState(r, &st)
 	return item
 }
@@ -133,14 +133,14 @@ func (m *Machine) send(s slot, r *record, c *Signal) (Code, uint64) {
 
 // hasSignal reports whether a signal without an ID repeats one that the task has under that name.
 func (j journal) hasSignal(v mailboxView, c *Signal) bool {
-	if v.own != 0 && j.at(v.own).isReceived() && j.at(v.own).holds(c.Payload) {
+	if v.own != 0 && j.at(v.own).isReceived() && j.at(v.own).hasValue(c.Payload) {
 		return true
 	}
 	if v.oldest == 0 {
 		return false
 	}
 	for _, e := range j.all() {
-		if e.kind() == EntryMessage && e.digest() == 0 && string(e.name()) == c.Name && e.holds(c.Payload) {
+		if e.kind() == EntryMessage && e.digest() == 0 && string(e.name()) == c.Name && e.hasValue(c.Payload) {
 			return true
 		}
 	}
@@ -153,7 +153,7 @@ func (m *Machine) post(s slot, r *record, c *Signal, v mailboxView) Code {
 	usage := j.usage()
 	if v.receiver != 0 {
 		usage.remove(j.at(v.receiver))
-		if !usage.fits(&m.bounds, len(j.at(v.receiver))+extensionSize(envelopeMailbox), len(c.Payload)) {
+		if !usage.fitsSizes(&m.bounds, len(j.at(v.receiver))+extensionSize(envelopeMailbox), len(c.Payload)) {
 			return JournalFull
 		}
 	} else if !m.mailboxAdmits(usage, v, c) {
@@ -179,9 +179,9 @@ func (m *Machine) mailboxAdmits(u journalUsage, v mailboxView, c *Signal) bool {
 	b := &m.bounds
 	u.entries += max(b.journalEntries/16, 1)
 	u.bytes += maxJournalBytes / 16
-	u.values += b.journalValueBytes / 16
-	return v.messages < MaxMessages && v.messageBytes+len(c.Payload) <= b.journalValueBytes/2 && u.last < math.MaxUint32-MaxJournalEntries &&
-		u.fits(b, entryHeader+len(c.Name)+extensionSize(envelopeMailbox), len(c.Payload))
+	u.valueBytes += b.journalValueBytes / 16
+	return v.messages < MaxMessages && v.messageBytes+len(c.Payload) <= b.journalValueBytes/2 && u.lastNumber < math.MaxUint32-MaxJournalEntries &&
+		u.fitsSizes(b, entryHeader+len(c.Name)+extensionSize(envelopeMailbox), len(c.Payload))
 }
 
 // Received reports whether a task from DecodeFinished received a signal or message, so that sending it again is a duplicate.
@@ -201,7 +201,7 @@ func (t *Task) Received(c *Signal) bool {
 // deliverSignal ends the wait with the signal's name, or keeps the signal for that wait.
 func (m *Machine) deliverSignal(s slot, r *record, c *Signal) Code {
 	j := m.journalOf(r)
-	offset, e := j.named(EntrySignal, c.Name)
+	offset, e := j.findByName(EntrySignal, c.Name)
 	usage := j.usage()
 	if e != nil {
 		usage.remove(e)
@@ -211,7 +211,7 @@ func (m *Machine) deliverSignal(s slot, r *record, c *Signal) Code {
 		return Existing
 	case e != nil && e.state() != EntryPending:
 		return SignalTooLate
-	case !usage.admits(&m.bounds, c.Name, c.Payload):
+	case !usage.fitsEntry(&m.bounds, c.Name, c.Payload):
 		return JournalFull
 	case e == nil:
 		m.touch(s, r)

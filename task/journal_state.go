@@ -37,19 +37,21 @@ type stepState struct {
 	// not a dead letter, it has an alarm.
 	cancel Cancellation
 
-	// baseline is the number of attempts before the task last made progress, such as completing a
-	// step. Those attempts do not count towards the limit. For example, a task that allows 3 attempts
-	// and records a step in attempt 3 has the baseline 2, and may run until attempt 5.
-	baseline uint16
+	// attemptBaseline is the number of attempts before the task last made progress, such as
+	// completing a step. Those attempts do not count towards the limit. For example, a task that
+	// allows 3 attempts and records a step in attempt 3 has the baseline 2, and may run until
+	// attempt 5.
+	attemptBaseline uint16
 
-	// undone means that the running handler may have seen the failure of a child, and that this
-	// failure has since been undone in the journal; see Machine.undoChildFailure. Invariant: it is set
-	// only while the task is running.
-	undone bool
+	// childFailureUndone means that the running handler may have seen the failure of a child, and
+	// that this failure has since been undone in the journal; see Machine.undoChildFailure.
+	// Invariant: it is set only while the task is running.
+	childFailureUndone bool
 
-	// repeats means that a checkpoint has forgotten entries without changing its value. New entries
-	// may repeat the forgotten ones, so they are not progress until a checkpoint changes.
-	repeats bool
+	// mayRepeatEntries means that a checkpoint has forgotten entries without changing its value.
+	// New entries may repeat the forgotten ones, so they are not progress until a checkpoint
+	// changes.
+	mayRepeatEntries bool
 
 	// shielded means that a graceful cancellation does not interrupt the last suspension. It has no
 	// meaning unless the task is suspended.
@@ -60,20 +62,21 @@ type stepState struct {
 	compensated bool
 
 	// A task whose handler completes without receiving all its messages can be run again for them; see
-	// Machine.keepForMessages. held is the number of messages that were waiting when the current run
-	// began, or 0 if the run was not started for messages. heldUpTo is the highest entry.origin, or
-	// order of arrival, among those messages.
+	// Machine.keepForMessages. messagesAtStart is the number of messages that were waiting when the
+	// current run began, or 0 if the run was not started for messages. lastMessageAtStart is the
+	// highest entry.origin, or order of arrival, among those messages.
 	//
 	// If all those messages are still waiting when the handler completes, the task would run again
 	// forever, so it fails instead.
-	held, heldUpTo uint32
+	messagesAtStart, lastMessageAtStart uint32
 
 	// These fields require LevelRun.
 
-	// unaware is the token of the lease during which the cancellation was requested. That attempt
-	// began without knowing of the cancellation, and may have had an effect that the journal does not
-	// show. If it fails, the task therefore runs again to compensate, unless the failure is final.
-	unaware uint64
+	// tokenAtCancel is the token of the lease during which the cancellation was requested. That
+	// attempt began without knowing of the cancellation, and may have had an effect that the
+	// journal does not show. If it fails, the task therefore runs again to compensate, unless the
+	// failure is final.
+	tokenAtCancel uint64
 	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead
 	// letter has it.
 	keptKey []byte
@@ -101,19 +104,19 @@ func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(b, st.replaced)
 	b = appendBytes(b, st.digests)
 	b = st.cancel.append(b)
-	b = appendUint(b, uint64(st.baseline))
-	b = appendBool(b, st.undone)
-	b = appendBool(b, st.repeats)
-	b = appendUint(b, uint64(st.held))
-	b = appendUint(b, uint64(st.heldUpTo))
+	b = appendUint(b, uint64(st.attemptBaseline))
+	b = appendBool(b, st.childFailureUndone)
+	b = appendBool(b, st.mayRepeatEntries)
+	b = appendUint(b, uint64(st.messagesAtStart))
+	b = appendUint(b, uint64(st.lastMessageAtStart))
 	b = appendBool(b, st.shielded)
 	b = appendBool(b, st.compensated)
 
 	// The remaining fields have no tags, so each is written if it or a later one is set.
 	withMissed := len(st.missed) > 0 || st.onlyRepeatedSaves
 	withUsedSteps := st.usedSteps || withMissed
-	if st.unaware != 0 || len(st.keptKey) > 0 || withUsedSteps {
-		b = appendUint(b, st.unaware)
+	if st.tokenAtCancel != 0 || len(st.keptKey) > 0 || withUsedSteps {
+		b = appendUint(b, st.tokenAtCancel)
 		b = appendBytes(b, st.keptKey)
 	}
 	if withUsedSteps {
@@ -130,22 +133,22 @@ func (st *stepState) append(b []byte) []byte {
 
 func (r *reader) stepState() stepState {
 	steps := stepState{
-		keyPrefix:   r.string(),
-		iterations:  r.bytes(),
-		replaced:    r.bytes(),
-		digests:     r.bytes(),
-		cancel:      r.cancellation(),
-		baseline:    r.uint16(),
-		undone:      r.bool(),
-		repeats:     r.bool(),
-		held:        r.uint32(),
-		heldUpTo:    r.uint32(),
-		shielded:    r.bool(),
-		compensated: r.bool(),
+		keyPrefix:          r.string(),
+		iterations:         r.bytes(),
+		replaced:           r.bytes(),
+		digests:            r.bytes(),
+		cancel:             r.cancellation(),
+		attemptBaseline:    r.uint16(),
+		childFailureUndone: r.bool(),
+		mayRepeatEntries:   r.bool(),
+		messagesAtStart:    r.uint32(),
+		lastMessageAtStart: r.uint32(),
+		shielded:           r.bool(),
+		compensated:        r.bool(),
 	}
 
 	if len(r.b) > 0 {
-		steps.unaware = r.uint()
+		steps.tokenAtCancel = r.uint()
 		steps.keptKey = r.bytes()
 	}
 	if len(r.b) > 0 {
@@ -216,8 +219,8 @@ func (m *Machine) setStepState(rec *record, steps *stepState) {
 
 // noteProgress restarts the count of failures that max_attempts and the backoff use. The visible
 // attempt number keeps increasing. kind is that of the entry that has succeeded. While
-// stepState.repeats is set, only a signal counts as progress. Otherwise a loop that repeats the
-// same entries could fail forever.
+// stepState.mayRepeatEntries is set, only a signal counts as progress. Otherwise a loop that
+// repeats the same entries could fail forever.
 func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 	extra := m.tasks.extra(rec)
 
@@ -231,7 +234,7 @@ func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 	if m.level < LevelStepRules || nothingToRestart {
 		return
 	}
-	if kind != EntrySignal && m.stepStateOf(rec).repeats {
+	if kind != EntrySignal && m.stepStateOf(rec).mayRepeatEntries {
 		return
 	}
 
@@ -240,27 +243,28 @@ func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 	m.updateSummary(slot, rec, rec.state)
 }
 
-// setRepeats records whether new entries may repeat forgotten ones; see stepState.repeats.
-func (m *Machine) setRepeats(slot slot, rec *record, repeats bool) {
+// setMayRepeatEntries records whether new entries may repeat forgotten ones; see
+// stepState.mayRepeatEntries.
+func (m *Machine) setMayRepeatEntries(slot slot, rec *record, repeats bool) {
 	steps := m.stepStateOf(rec)
-	if steps.repeats == repeats || m.level < LevelStepRules {
+	if steps.mayRepeatEntries == repeats || m.level < LevelStepRules {
 		return
 	}
 
-	steps.repeats = repeats
+	steps.mayRepeatEntries = repeats
 	if repeats {
 		// The forgotten entries were not progress, so the earlier attempts count again.
 		extra := m.tasks.extend(rec)
-		extra.failures = uint16(min(int(extra.failures)+int(steps.baseline), math.MaxUint16))
-		steps.baseline = 0
+		extra.failures = uint16(min(int(extra.failures)+int(steps.attemptBaseline), math.MaxUint16))
+		steps.attemptBaseline = 0
 	}
 	m.setStepState(rec, &steps)
 	m.updateSummary(slot, rec, rec.state)
 }
 
 func (m *Machine) setBaseline(rec *record, attempts uint16) {
-	if steps := m.stepStateOf(rec); steps.baseline != attempts {
-		steps.baseline = attempts
+	if steps := m.stepStateOf(rec); steps.attemptBaseline != attempts {
+		steps.attemptBaseline = attempts
 		m.setStepState(rec, &steps)
 	}
 }
@@ -336,7 +340,8 @@ func (in *Inheritance) Size() int {
 	return len(in.append(nil))
 }
 
-// inherit gives a task that is being created the state of its original, once its journal has been set.
+// inherit gives a task that is being created the state of its original, once its journal has been
+// set.
 func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
 	if inheritance == nil || m.level < LevelStepRules {
 		return
@@ -362,16 +367,16 @@ func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
 func (t *Task) describeSteps(cold *cold) {
 	steps := cold.stepState()
 	t.KeyPrefix = strings.Clone(steps.keyPrefix)
-	t.AttemptBaseline = steps.baseline
+	t.AttemptBaseline = steps.attemptBaseline
 	t.Cancellation = steps.cancel
 	t.MissedSteps, _ = steps.missed.decode()
 
-	t.retried = retriedStep{}
+	t.retried = failedStepAttempt{}
 	t.StepRetryAt = 0
 	if len(cold.errors) > 0 {
 		retries := cold.activeRetries()
-		t.retried = lastRetried(retries)
-		t.StepRetryAt = nextRetry(retries)
+		t.retried = lastFailedAttempt(retries)
+		t.StepRetryAt = earliestBackoffEnd(retries)
 	}
 
 	// The iterations normally come with a page of the journal. No page is read for an empty journal,

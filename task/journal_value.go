@@ -126,7 +126,7 @@ func (m *Machine) evictDormant(id ID) {
 	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
 		return
 	}
-	m.evict(id)
+	m.evictPayload(id)
 	for _, e := range m.journalOf(m.tasks.at(s)).all() {
 		if e.has(entryExternal) {
 			m.uncacheValue(valueKey{id, e.origin()})
@@ -187,7 +187,7 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	}
 	j, stopped := m.journalOf(r), false
 	for _, e := range j.all() {
-		if contains(missing, e.number()) {
+		if containsSorted(missing, e.number()) {
 			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
 			if !stopped && e.kind() != EntryChild && m.level >= LevelStepRules {
 				l.repair.stopped, stopped = append(l.repair.stopped, lostStep{r.id, string(e.name())}), true
@@ -196,7 +196,7 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 			e.omitValue()
 		}
 	}
-	m.removeEntries(r, func(e entry) bool { return contains(missing, e.number()) && e.kind() != EntryChild })
+	m.removeEntries(r, func(e entry) bool { return containsSorted(missing, e.number()) && e.kind() != EntryChild })
 	return true, nil
 }
 

@@ -177,7 +177,7 @@ func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
 	if e.has(entryExternal) {
 		out.fill(e, m.cachedValue(valueKey{id, e.origin()}))
 	} else {
-		out.fill(e, e.inline())
+		out.fill(e, e.inlineValue())
 	}
 }
 
@@ -208,7 +208,7 @@ func (m *Machine) NamedEntry(id ID, kind EntryKind, name string) (out JournalEnt
 		return out, false
 	}
 	j := m.journalOf(m.tasks.at(s))
-	if _, e := j.named(kind, name); e != nil {
+	if _, e := j.findByName(kind, name); e != nil {
 		out = j.view(e)
 		m.copyValue(&out, id, e)
 	}
@@ -292,7 +292,7 @@ func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 	p := t.journal.page(after, budget, func(out *JournalEntry, e entry) {
 		switch {
 		case !e.has(entryExternal) || !t.State.Finished():
-			out.fill(e, e.inline())
+			out.fill(e, e.inlineValue())
 		case e.detailLen() > 0 && len(e.extension()) > 1:
 			out.Value = slices.Clone(e.extension())
 			out.ValueLen = uint32(len(e.extension()))
@@ -307,6 +307,6 @@ func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 
 // HasSignal reports whether a task from DecodeFinished received a signal.
 func (t *Task) HasSignal(name string) bool {
-	_, e := t.journal.named(EntrySignal, name)
+	_, e := t.journal.findByName(EntrySignal, name)
 	return e != nil && e.state() == EntryDone
 }

@@ -29,7 +29,7 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	j, numbers := m.journalOf(r), slices.Compact(slices.Sorted(slices.Values(o.Await)))
 	var awaited []entry
 	for _, e := range j.all() {
-		if e.state() == EntryPending && (len(numbers) == 0 || contains(numbers, e.number())) {
+		if e.state() == EntryPending && (len(numbers) == 0 || containsSorted(numbers, e.number())) {
 			awaited = append(awaited, e)
 		}
 	}
@@ -69,7 +69,7 @@ func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
 
 // toInterrupt returns the entries that get a requested cancellation if the task waits for those with the sorted numbers.
 func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
-	if !m.stepStateOf(r).cancel.requested() {
+	if !m.stepStateOf(r).cancel.awaitsDelivery() {
 		return nil
 	}
 	return m.journalOf(r).interruptibleOf(sorted)
@@ -77,10 +77,10 @@ func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
 
 // interruptibleOf is interruptible for the entries with the sorted numbers, or for all, and for the candidates of their races.
 func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
-	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || contains(sorted, e.number()) }) {
+	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || containsSorted(sorted, e.number()) }) {
 		numbers = append(numbers, e.number())
 	}
-	return j.interruptible(numbers)
+	return j.filterInterruptible(numbers)
 }
 
 // InterruptsWait reports whether a task would get a requested cancellation if it waited for the given entries.

@@ -25,8 +25,8 @@ import (
 // delivered to the handler in place of a step.
 //
 // A refused write changes nothing, so createEntry has a fixed order: admitEntry makes the checks,
-// prepare confirms, cancels and removes other entries, addEntry appends the new one, and followUp
-// applies its consequences.
+// updateExistingEntries confirms, cancels and removes other entries, addEntry appends the new one,
+// and applyConsequences applies its consequences.
 
 // WriteJournal implements Command.
 
@@ -35,7 +35,7 @@ func (*WriteJournal) creates() creation { return creation{} }
 
 func (c *WriteJournal) needs(walk *needWalk) {
 	for i := range c.Writes {
-		walk.child(&c.Writes[i])
+		walk.yieldChild(&c.Writes[i])
 	}
 }
 
@@ -65,7 +65,7 @@ func (c *WriteJournal) apply(m *Machine) Result {
 			continue
 		}
 
-		entry, code := m.write(slot, rec, write)
+		entry, code := m.applyWrite(slot, rec, write)
 		item.Code = code
 
 		// Record that the worker has been told of the message that this wait or race has received.
@@ -74,10 +74,10 @@ func (c *WriteJournal) apply(m *Machine) Result {
 		}
 
 		if m.wantResults && entry != nil {
-			result.Written[i] = m.written(rec, entry, write)
+			result.Written[i] = m.writtenEntry(rec, entry, write)
 		}
 		if result.Notes != nil {
-			result.Notes[i] = m.notes(rec, entry, write)
+			result.Notes[i] = m.writeNotes(rec, entry, write)
 		}
 	}
 	return result
@@ -86,8 +86,8 @@ func (c *WriteJournal) apply(m *Machine) Result {
 // change is a write together with the existing entries that it affects.
 type change struct {
 	*JournalWrite
-	// waits has the sorted numbers of the entries that are interrupted along with the step.
-	waits []uint32
+	// interrupted has the sorted numbers of the entries that are interrupted along with the step.
+	interrupted []uint32
 	// forget has the sorted numbers of the entries to remove: those that the write lists, and those
 	// that its new entry replaces.
 	forget []uint32
@@ -99,12 +99,12 @@ type change struct {
 	// position is the old entry's place in the order in which the handler reached the entries. The
 	// new entry inherits it. It is 0 if there is nothing to inherit.
 	position uint32
-	// changes is set by createEntry, unless the write saves a checkpoint's stored value again.
-	changes bool
+	// changesValue is set by createEntry, unless the write saves a checkpoint's stored value again.
+	changesValue bool
 }
 
-// write applies one write of the lease holder, and returns its entry.
-func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Code) {
+// applyWrite applies one write of the lease holder, and returns its entry.
+func (m *Machine) applyWrite(slot slot, rec *record, write *JournalWrite) (entry, Code) {
 	if !write.valid() || (write.UsesStepRules() && m.level < write.Level()) {
 		return nil, Invalid
 	}
@@ -116,7 +116,7 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 		withoutCancel := *write
 		withoutCancel.Cancel = nil
 		change.JournalWrite = &withoutCancel
-		change.waits = slices.Sorted(slices.Values(write.Cancel))
+		change.interrupted = slices.Sorted(slices.Values(write.Cancel))
 	}
 
 	confirm, ok := journal.toConfirm(write.Confirm)
@@ -133,11 +133,11 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 	switch {
 	case write.Interrupt && change.old == nil && !m.interruptsStep(rec, &change):
 		// The cancellation is not delivered at this step, so no entry is added.
-		m.prepare(slot, rec, change.onlyConfirmations())
+		m.updateExistingEntries(slot, rec, change.onlyConfirmations())
 		return nil, OK
 
 	case write.Kind == NoEntry:
-		m.prepare(slot, rec, &change)
+		m.updateExistingEntries(slot, rec, &change)
 		return nil, OK
 
 	case change.old == nil || change.overwritesCheckpoint():
@@ -145,7 +145,7 @@ func (m *Machine) write(slot slot, rec *record, write *JournalWrite) (entry, Cod
 
 	default:
 		// The entry exists: the handler is running again, or the write is a retry.
-		m.prepare(slot, rec, &change)
+		m.updateExistingEntries(slot, rec, &change)
 		return m.reachAgain(slot, rec, write), Existing
 	}
 }
@@ -156,17 +156,21 @@ func (c *change) onlyConfirmations() *change {
 }
 
 // overwritesCheckpoint reports whether the write replaces c.old, which must not be nil. A save with
-// a revision replaces only a checkpoint with a lower revision, which is the entry's ref. A save
-// with the revision 0 always replaces the checkpoint.
+// a revision replaces only a checkpoint with a lower revision. A save with the revision 0 always
+// replaces the checkpoint.
 func (c *change) overwritesCheckpoint() bool {
-	return c.Kind == EntryCheckpoint && (c.Revision == 0 || c.Revision > c.old.ref())
+	if c.Kind != EntryCheckpoint {
+		return false
+	}
+	storedRevision := c.old.ref()
+	return c.Revision == 0 || c.Revision > storedRevision
 }
 
 // findOld sets c.old to the entry with the write's kind and name, and c.position to the position
 // that a replacement inherits. It leaves c.old nil if there is no such entry, or if the write
 // removes it.
 func (c *change) findOld(journal journal) {
-	_, c.old = journal.named(c.Kind, c.Name)
+	_, c.old = journal.findByName(c.Kind, c.Name)
 	if c.old == nil {
 		return
 	}
@@ -185,7 +189,7 @@ func (c *change) findOld(journal journal) {
 		}
 	}
 
-	if contains(c.forget, c.old.number()) {
+	if containsSorted(c.forget, c.old.number()) {
 		c.old = nil
 	}
 }
@@ -206,10 +210,11 @@ func (m *Machine) reachAgain(slot slot, rec *record, write *JournalWrite) entry 
 	m.expireEntries(slot, rec)
 
 	journal := m.journalOf(rec)
-	offset, entry := journal.named(write.Kind, write.Name)
-	if entry != nil && entry.position() == 0 && journal.get(journalLast) < math.MaxUint32 {
-		journal.add(journalLast, 1)
-		journal.reach(entry)
+	offset, entry := journal.findByName(write.Kind, write.Name)
+	arrivedEarly := entry != nil && entry.position() == 0
+	if arrivedEarly && journal.get(journalLastNumber) < math.MaxUint32 {
+		journal.add(journalLastNumber, 1)
+		journal.markReached(entry)
 		m.noteProgress(slot, rec, write.Kind)
 		return m.journalOf(rec).at(offset) // noteProgress may have moved the journal
 	}
@@ -224,10 +229,11 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	repeated := change.repeatsSave()
 
 	revision := max(change.Revision, 1)
-	change.changes = true
+	change.changesValue = true
 	if change.old != nil {
-		revision = max(change.Revision, change.old.ref()+1)
-		change.changes = !change.old.holds(change.Value)
+		storedRevision := change.old.ref()
+		revision = max(change.Revision, storedRevision+1)
+		change.changesValue = !change.old.hasValue(change.Value)
 		change.alsoForget(change.old)
 	}
 
@@ -237,14 +243,14 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 		return nil, code
 	}
 
-	m.prepare(slot, rec, change)
-	if change.changes {
+	m.updateExistingEntries(slot, rec, change)
+	if change.changesValue {
 		// A worker that does not list its confirmations may have based this write on a child's failure
 		// that was undone during its lease. That failure must then stand after all.
 		if !change.ConfirmsFailures {
 			m.settleUndone(rec, true /* restore */)
 		}
-		m.noteChange(rec, repeated)
+		m.trackRepeatedSaves(rec, repeated)
 	}
 
 	journal, offset := m.addEntry(rec, change.JournalWrite, revision, child)
@@ -253,7 +259,7 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	// A new entry or a save marks how far the handler has got. An entry that replaces another one
 	// then takes that one's position.
 	if change.position == 0 || change.Kind == EntryCheckpoint {
-		journal.reach(entry)
+		journal.markReached(entry)
 	}
 	if change.position != 0 {
 		entry.setPosition(change.position)
@@ -272,20 +278,20 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	}
 
 	// Saving an unchanged value is not progress, and has no further consequences.
-	if !change.changes {
+	if !change.changesValue {
 		return entry, OK
 	}
 	journal.setTime(journalWrittenAt, m.now)
 	if !change.ConfirmsFailures {
 		journal.setTime(journalWriterStart, m.tasks.extra(rec).started)
 	}
-	m.countEntry(slot, rec, change, entry, endsIteration)
-	return m.followUp(slot, rec, change, offset), OK
+	m.updateAttemptCounts(slot, rec, change, entry, endsIteration)
+	return m.applyConsequences(slot, rec, change, offset), OK
 }
 
-// countEntry updates a task's counts of attempts and failures for an entry that is new or has a new
-// value. endsIteration means that the entry is a checkpoint that forgets other entries.
-func (m *Machine) countEntry(
+// updateAttemptCounts updates a task's counts of attempts and failures for an entry that is new or
+// has a new value. endsIteration means that the entry is a checkpoint that forgets other entries.
+func (m *Machine) updateAttemptCounts(
 	slot slot, rec *record, change *change, entry entry, endsIteration bool,
 ) {
 	switch {
@@ -307,15 +313,19 @@ func (m *Machine) countEntry(
 // number within the handler's run is no higher than that of the stored save. The handler has then
 // got no further than in an earlier run. Comparing the values would not show this, because a value
 // such as a status with a timestamp differs in every run.
+//
+// For example, attempt 1 makes saves 1 to 3 and then fails. In attempt 2, the first save has the
+// number 1 and the stored save has the number 3, so that first save is repeated.
 func (c *change) repeatsSave() bool {
 	return c.old != nil && len(c.Forget) == 0 &&
 		c.SaveNumber != 0 && c.SaveNumber <= c.old.saveNumber()
 }
 
-// noteChange records whether all of the current lease's changes to the journal are repeated saves,
-// which madeProgress does not count. repeated says whether the coming change is one. noteChange
-// must precede each change by the lease holder, because it examines the journal as it was before.
-func (m *Machine) noteChange(rec *record, repeated bool) {
+// trackRepeatedSaves records whether all of the current lease's changes to the journal are repeated
+// saves, which madeProgress does not count. repeated says whether the coming change is one.
+// trackRepeatedSaves must precede each change by the lease holder, because it examines the journal
+// as it was before.
+func (m *Machine) trackRepeatedSaves(rec *record, repeated bool) {
 	if m.level < levelRepeatedSaves {
 		return
 	}
@@ -337,7 +347,7 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 	switch {
 	case change.Kind == EntryRace && !journal.admitsRace(change.Candidates):
 		return child, Invalid
-	case !m.usageAfter(journal, change).fits(&m.bounds, size, valueSize):
+	case !m.usageAfter(journal, change).fitsSizes(&m.bounds, size, valueSize):
 		return child, JournalFull
 	case change.Kind != EntryChild:
 		return child, OK
@@ -357,14 +367,14 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 	return child, OK
 }
 
-// followUp applies the consequences of the new entry at an offset, and returns the entry as it is
-// afterwards.
-func (m *Machine) followUp(slot slot, rec *record, change *change, offset int) entry {
+// applyConsequences applies the consequences of the new entry at an offset, and returns the entry
+// as it is afterwards.
+func (m *Machine) applyConsequences(slot slot, rec *record, change *change, offset int) entry {
 	moved := false // whether the entry's offset may have changed
 	switch {
-	case len(change.waits) > 0:
+	case len(change.interrupted) > 0:
 		// Entries are interrupted along with the step.
-		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.waits))
+		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.interrupted))
 		moved = true
 
 	case change.Interrupt:
@@ -382,16 +392,16 @@ func (m *Machine) followUp(slot slot, rec *record, change *change, offset int) e
 	}
 
 	if moved {
-		_, entry := m.journalOf(rec).named(change.Kind, change.Name)
+		_, entry := m.journalOf(rec).findByName(change.Kind, change.Name)
 		return entry
 	}
 	return m.journalOf(rec).at(offset)
 }
 
-// reach records that the handler has reached e. It sets the position of e to the highest entry
-// number assigned so far.
-func (j journal) reach(e entry) {
-	e.setPosition(j.get(journalLast))
+// markReached records that the handler has reached e. It sets the position of e to the highest
+// entry number assigned so far.
+func (j journal) markReached(e entry) {
+	e.setPosition(j.get(journalLastNumber))
 	j.set(journalFurthest, e.position())
 }
 
@@ -447,7 +457,7 @@ func (w *JournalWrite) extension(journal journal) []byte {
 	case len(w.Detail) > 0:
 		return journal.errorStart(w.Value)
 	case w.PlainSleep:
-		return []byte(plainSleep)
+		return []byte(plainSleepExtension)
 	case w.SaveNumber != 0:
 		return encodeSaveNumber(w.SaveNumber)
 	}
@@ -464,8 +474,8 @@ func (j journal) errorStart(text []byte) []byte {
 	return text[:min(len(text), maxInlineValue)]
 }
 
-// contains reports whether a sorted list has a number.
-func contains(sorted []uint32, number uint32) bool {
+// containsSorted reports whether a sorted list has a number.
+func containsSorted(sorted []uint32, number uint32) bool {
 	_, found := slices.BinarySearch(sorted, number)
 	return found
 }
@@ -481,8 +491,9 @@ func (m *Machine) usageAfter(journal journal, change *change) journalUsage {
 
 	cancel := slices.Sorted(slices.Values(change.Cancel))
 	for _, entry := range journal.all() {
-		returned := m.level >= LevelStepRules && entry.isReceived() && contains(cancel, entry.number())
-		if change.removes(entry) && !returned {
+		returnsMessage := m.level >= LevelStepRules &&
+			entry.isReceived() && containsSorted(cancel, entry.number())
+		if change.removes(entry) && !returnsMessage {
 			usage.remove(entry)
 		}
 	}
@@ -491,7 +502,7 @@ func (m *Machine) usageAfter(journal journal, change *change) journalUsage {
 
 // removes reports whether the write removes an entry. It never removes a message.
 func (c *change) removes(e entry) bool {
-	return contains(c.forget, e.number()) && e.kind() != EntryMessage
+	return containsSorted(c.forget, e.number()) && e.kind() != EntryMessage
 }
 
 // addEntry appends the entry of a write that admitEntry has accepted, and returns the journal and
@@ -569,10 +580,10 @@ func (m *Machine) addEntry(
 	return journal, offset
 }
 
-// prepare makes a write's changes to existing entries: it confirms, cancels and then removes them.
-// The caller must not refuse the write afterwards. Unknown entry numbers are ignored, because the
-// write may be a retry whose first try has removed those entries.
-func (m *Machine) prepare(slot slot, rec *record, change *change) {
+// updateExistingEntries makes a write's changes to existing entries: it confirms, cancels and then
+// removes them. The caller must not refuse the write afterwards. Unknown entry numbers are ignored,
+// because the write may be a retry whose first try has removed those entries.
+func (m *Machine) updateExistingEntries(slot slot, rec *record, change *change) {
 	m.touch(slot, rec)
 	for _, e := range change.confirm {
 		e.setMark(markConfirmed)
@@ -586,11 +597,11 @@ func (m *Machine) prepare(slot slot, rec *record, change *change) {
 
 	// A checkpoint with a new value shows that the handler is advancing, so the entries that follow
 	// count as progress again.
-	if change.Kind == EntryCheckpoint && change.changes {
-		m.setRepeats(slot, rec, false /* repeats */)
+	if change.Kind == EntryCheckpoint && change.changesValue {
+		m.setMayRepeatEntries(slot, rec, false /* repeats */)
 	}
 
-	if len(change.Cancel)+len(change.forget) == 0 {
+	if len(change.Cancel) == 0 && len(change.forget) == 0 {
 		return
 	}
 
@@ -616,8 +627,8 @@ func (m *Machine) prepare(slot slot, rec *record, change *change) {
 
 	// The checkpoint has forgotten entries but kept its value. The handler may thus repeat the same
 	// work, so the entries that follow must not count as progress.
-	if forgot && change.Kind == EntryCheckpoint && !change.changes {
-		m.setRepeats(slot, rec, true /* repeats */)
+	if forgot && change.Kind == EntryCheckpoint && !change.changesValue {
+		m.setMayRepeatEntries(slot, rec, true /* repeats */)
 	}
 }
 
@@ -635,7 +646,7 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 		m.decideRaces(slot, rec)
 	}
 	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
-		if !contains(cancel, e.number()) {
+		if !containsSorted(cancel, e.number()) {
 			return EntryPending, ""
 		}
 		m.abandon(rec, e)
@@ -651,18 +662,18 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 	}
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		entry := journal.at(offset)
-		if entry.isReceived() && contains(cancel, entry.number()) {
+		if entry.isReceived() && containsSorted(cancel, entry.number()) {
 			journal = returns.take(journal, offset, change.removes(entry))
 		}
 	}
 	return returns
 }
 
-// notes returns the WriteNotes for the result of a write. entry is nil if the write has none.
-func (m *Machine) notes(rec *record, entry entry, write *JournalWrite) WriteNotes {
+// writeNotes returns the WriteNotes for the result of a write. entry is nil if the write has none.
+func (m *Machine) writeNotes(rec *record, entry entry, write *JournalWrite) WriteNotes {
 	steps := m.stepStateOf(rec)
 	notes := WriteNotes{
-		CancelRequested: steps.cancel.requested(),
+		CancelRequested: steps.cancel.awaitsDelivery(),
 		AttemptsLeft:    m.attemptsLeft(rec),
 	}
 	if write.forgetsPrefix() {
@@ -674,10 +685,11 @@ func (m *Machine) notes(rec *record, entry entry, write *JournalWrite) WriteNote
 	return notes
 }
 
-// written copies an entry for the result of a write. It omits a value that the writer already has.
-func (m *Machine) written(rec *record, entry entry, write *JournalWrite) JournalEntry {
+// writtenEntry copies an entry for the result of a write. It omits a value that the writer already
+// has.
+func (m *Machine) writtenEntry(rec *record, entry entry, write *JournalWrite) JournalEntry {
 	out := m.journalOf(rec).view(entry)
-	if entry.state() != EntryFailed && entry.valueLen() > 0 && entry.holds(write.Value) {
+	if entry.state() != EntryFailed && entry.valueLen() > 0 && entry.hasValue(write.Value) {
 		out.Omitted = true
 		return out
 	}
@@ -702,8 +714,8 @@ func (m *Machine) madeProgress(rec *record) bool {
 	return changed && !m.stepStateOf(rec).onlyRepeatedSaves
 }
 
-// inProgress reports whether a task is running, is suspended or has recorded work. A newer task
+// isInProgress reports whether a task is running, is suspended or has recorded work. A newer task
 // with the same unique key neither replaces nor changes such a task.
-func (m *Machine) inProgress(rec *record) bool {
-	return rec.state == Running || m.isSuspended(rec) || m.journalOf(rec).time(journalWrittenAt) != 0
+func (m *Machine) isInProgress(rec *record) bool {
+	return rec.state == Running || m.isSuspended(rec) || m.journalOf(rec).hasRecordedWork()
 }

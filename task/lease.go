@@ -28,7 +28,7 @@ func (c *Lease) apply(m *Machine) Result {
 		return Result{Code: UnknownSession}
 	}
 	wanted := uint64(min(c.Max, session.freeSlots()))
-	if wanted == 0 || m.suspended() { // a restored cluster leases nothing until it is resumed
+	if wanted == 0 || m.isClusterSuspended() { // a restored cluster leases nothing until it is resumed
 		return Result{}
 	}
 
@@ -103,7 +103,7 @@ func (m *Machine) grant(slot slot, rec *record, owner uint32) {
 		extra.at = after(m.now, Duration(timeout)*millisecond)
 	}
 	if rec.flags&flagOrdered != 0 {
-		rec.flags |= flagHoldsKey // it keeps its singleton key between attempts
+		rec.flags |= flagHoldsSingleton // it keeps its singleton key between attempts
 	}
 	m.transit(slot, rec, Running)
 	m.breakers.noteLease(m, rec)
@@ -180,12 +180,12 @@ func (m *Machine) addColdFields(lease *Leased, rec *record) {
 
 	steps := cold.stepState()
 	lease.KeyPrefix = strings.Clone(steps.keyPrefix)
-	lease.CancelRequested = steps.cancel.requested()
+	lease.CancelRequested = steps.cancel.awaitsDelivery()
 
 	// When a task's durable steps make progress, its count of failures restarts, but the attempt
 	// number keeps increasing. The limit that the worker sees moves up with it.
 	maxAttempts := m.tasks.shape(rec).maxAttempts
-	lease.MaxAttempts = lastAttempt(maxAttempts, steps.baseline)
+	lease.MaxAttempts = lastAttempt(maxAttempts, steps.attemptBaseline)
 	if m.level >= LevelRun {
 		lease.AttemptBaseline = lease.MaxAttempts - maxAttempts
 	}

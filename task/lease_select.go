@@ -83,9 +83,9 @@ func (m *Machine) pick(session *session) (uint32, bool) {
 		if lane == 0 {
 			continue
 		}
-		served.current += served.weight
+		served.currentWeight += served.weight
 		totalWeight += served.weight
-		if best == nil || served.current > best.current {
+		if best == nil || served.currentWeight > best.currentWeight {
 			best = served
 			bestLane = lane
 		}
@@ -94,11 +94,11 @@ func (m *Machine) pick(session *session) (uint32, bool) {
 		return 0, false
 	}
 
-	best.current -= totalWeight
+	best.currentWeight -= totalWeight
 	if best.pattern != nil {
 		// The pattern's next turn starts after this queue.
 		head := m.tasks.at(m.tree.at(bestLane).head)
-		best.last = m.tasks.shape(head).queue
+		best.lastServed = m.tasks.shape(head).queue
 	}
 	return bestLane, true
 }
@@ -245,7 +245,7 @@ func (m *Machine) bestClasses(
 // freeSlots returns how many more tasks of the queue may run now. None may start while it is
 // paused, rate limited or held.
 func (q *queue) freeSlots() uint64 {
-	if q.mode == QueuePaused || q.limited || q.held {
+	if q.mode == QueuePaused || q.throttled || q.held {
 		return 0
 	}
 	if limit := uint64(q.settings.MaxRunning); limit > 0 {
@@ -258,7 +258,7 @@ func (q *queue) freeSlots() uint64 {
 // count as at most one, because a session runs only one at a time. Once count >= enough, the
 // remaining queues of a pattern are skipped.
 func (m *Machine) pendingFor(session *session, enough uint64) (count uint64) {
-	if m.suspended() || session.draining {
+	if m.isClusterSuspended() || session.draining {
 		return 0
 	}
 

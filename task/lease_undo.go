@@ -17,7 +17,7 @@ type beforeLease struct {
 	started  Time
 	expires  Time
 	basis    runBasis
-	holds    bool       // flagHoldsKey
+	holds    bool       // flagHoldsSingleton
 	reserved bool       // for the worker of its sticky key
 	place    roundPlace // of its fair key
 }
@@ -93,7 +93,7 @@ func (m *Machine) prepareUndo(rec *record, place roundPlace) {
 		started:  extra.started,
 		expires:  extra.expires,
 		basis:    extra.basis,
-		holds:    rec.flags&flagHoldsKey != 0,
+		holds:    rec.flags&flagHoldsSingleton != 0,
 		reserved: extra.at != 0,
 		place:    place,
 	})

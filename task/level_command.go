@@ -15,8 +15,8 @@ func LevelOf(cmd Command) uint32 {
 	return cmd.level()
 }
 
-// levelOf returns the lowest feature level that supports all of the tasks.
-func levelOf(tasks []NewTask) uint32 {
+// levelOfTasks returns the lowest feature level that supports all of the tasks.
+func levelOfTasks(tasks []NewTask) uint32 {
 	level := BaseLevel
 	for i := range tasks {
 		level = max(level, tasks[i].level())

@@ -20,9 +20,9 @@ func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps
 
 // Loader builds a machine from the records of a state file.
 type Loader struct {
-	m    *Machine
-	meta bool // whether the meta record, which has the feature level and counters, is loaded
-	last ID   // the ID of the last task that was loaded
+	m          *Machine
+	hasMeta    bool // whether the meta record, which has the feature level and counters, is loaded
+	lastTaskID ID   // the ID of the last task that was loaded
 
 	// Tasks arrive by ID, but their lists have another order. The pending and running tasks are
 	// therefore collected here, and Loader.Machine sorts and links them.
@@ -57,7 +57,7 @@ func NewLoader(supported uint32) *Loader {
 // Record loads one record. Records must be passed in the order of Kinds, by ascending key within a
 // kind, and before the first task. An error means that the record is invalid or out of order.
 func (l *Loader) Record(kind Kind, key, value []byte) error {
-	err := l.record(kind, key, value)
+	err := l.loadRecord(kind, key, value)
 	if err == nil {
 		return nil
 	}
@@ -73,8 +73,8 @@ func (l *Loader) Record(kind Kind, key, value []byte) error {
 	return nil
 }
 
-// record passes a record to the load function of its kind. Live tasks must go through Task.
-func (l *Loader) record(kind Kind, key, value []byte) error {
+// loadRecord passes a record to the load function of its kind. Live tasks must go through Task.
+func (l *Loader) loadRecord(kind Kind, key, value []byte) error {
 	if kind == liveTasks || kind >= kindEnd {
 		return errCorrupt
 	}
@@ -108,7 +108,7 @@ func (t *LoadedTask) Decode() {
 func (l *Loader) Task(loaded *LoadedTask) error {
 	err := loaded.err
 	if err == nil {
-		err = l.task(loaded)
+		err = l.loadTask(loaded)
 	}
 	if err == nil {
 		return nil
@@ -123,8 +123,8 @@ func (l *Loader) Task(loaded *LoadedTask) error {
 	return nil
 }
 
-// task checks a decoded task and adds it to the machine.
-func (l *Loader) task(loaded *LoadedTask) error {
+// loadTask checks a decoded task and adds it to the machine.
+func (l *Loader) loadTask(loaded *LoadedTask) error {
 	m := l.m
 	stored := &loaded.stored
 	changed := false
@@ -134,7 +134,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	if err := l.checkTask(loaded); err != nil {
 		return err
 	}
-	l.last = loaded.ID
+	l.lastTaskID = loaded.ID
 
 	// Store the task, and resolve the references in its rarely used (cold) fields, if it has any.
 	slot, rec := l.allocTask(loaded)
@@ -166,7 +166,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	if changed {
 		l.repair.tasks = append(l.repair.tasks, slot)
 	}
-	return l.enter(slot, rec, stored)
+	return l.indexByState(slot, rec, stored)
 }
 
 // checkTask returns an error if a task is out of order, or contradicts its payload or the records
@@ -174,26 +174,29 @@ func (l *Loader) task(loaded *LoadedTask) error {
 func (l *Loader) checkTask(loaded *LoadedTask) error {
 	m := l.m
 	stored := &loaded.stored
-	switch {
-	case loaded.ID <= l.last || loaded.ID >= m.nextID,
-		int(stored.payloadLen) != loaded.PayloadLen,
-		stored.queue == 0 || int(stored.queue) >= len(m.queues),
-		m.queues[stored.queue] == m.tombstone:
+	if loaded.ID <= l.lastTaskID || loaded.ID >= m.nextID {
+		return errCorrupt
+	}
+	if int(stored.payloadLen) != loaded.PayloadLen {
+		return errCorrupt
+	}
+	queueWasCreated := stored.queue != 0 && int(stored.queue) < len(m.queues)
+	if !queueWasCreated || m.queues[stored.queue] == m.tombstone {
 		return errCorrupt
 	}
 
 	// A task's origin is the queue from which it was moved as a dead letter. That queue may have been
-	// deleted since, so its absence proves corruption only if no queue has ever been deleted, in
-	// which case tombstoneHash is 0.
+	// deleted since, so its absence proves corruption only if no queue has ever been deleted.
+	anyQueueDeleted := m.tombstoneHash != 0
 	_, originExists := m.queueNames[stored.origin]
-	if stored.origin != "" && !originExists && m.tombstoneHash == 0 {
+	if stored.origin != "" && !originExists && !anyQueueDeleted {
 		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
 	}
 	return nil
 }
 
 // allocTask copies a decoded task into a new slot of the task table. It does not add the task to
-// any index.
+// any index. slab.go explains the parts of a task: its record, shape, extra and cold fields.
 func (l *Loader) allocTask(loaded *LoadedTask) (slot, *record) {
 	m := l.m
 	stored := &loaded.stored
@@ -270,23 +273,23 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 	return changed, nil
 }
 
-// enter adds a loaded task to the indexes that its state requires.
-func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
+// indexByState adds a loaded task to the indexes that its state requires.
+func (l *Loader) indexByState(slot slot, rec *record, stored *storedTask) error {
 	m := l.m
 
 	// Take the keys that the task held when it was saved: its unique key, the unique key under which
 	// a dead letter still receives messages, and its singleton key.
-	if rec.flags&flagUnique != 0 {
+	if rec.hasFlag(flagHoldsUnique) {
 		cold := m.coldOf(rec)
 		key := makeUniqueKey(stored.queue, cold.uniqueKey)
 		m.takeKey(m.queueOf(rec), key, rec.id, cold.windowEnd(rec.enqueued)-m.now)
 	}
-	if rec.state == DeadLetter && rec.flags&flagJournal != 0 {
+	if rec.state == DeadLetter && rec.hasFlag(flagJournal) {
 		if key := m.stepStateOf(rec).keptKey; len(key) > 0 {
 			m.keptKeys[uniqueKey(key)] = rec.id
 		}
 	}
-	if rec.flags&flagHoldsKey != 0 {
+	if rec.hasFlag(flagHoldsSingleton) {
 		singleton := m.singletonFor(m.queueOf(rec), m.keysOf(rec).singleton)
 		if singleton == nil || singleton.holder != 0 {
 			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)
@@ -304,7 +307,7 @@ func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
 			return fmt.Errorf("%w: running without a session", errCorrupt)
 		}
 		rec.owner = owner
-		m.undo.remember(rec.id, stored.before)
+		m.undo.remember(rec.id, stored.beforeLease)
 		l.running = append(l.running, orderedSlot{order: int64(stored.token), slot: slot})
 	case Blocked:
 		cold := m.coldOf(rec)
@@ -323,7 +326,8 @@ func (l *Loader) enter(slot slot, rec *record, stored *storedTask) error {
 // Machine finishes loading and returns the machine. Nothing may be loaded afterwards.
 func (l *Loader) Machine() (*Machine, error) {
 	m := l.m
-	if !l.meta && (len(m.queues) > 1 || m.tasks.live > 0) {
+	hasQueuesOrTasks := len(m.queues) > 1 || m.tasks.live > 0 // no queue has the number 0
+	if !l.hasMeta && hasQueuesOrTasks {
 		return nil, fmt.Errorf("the counters record is missing: %w", errCorrupt)
 	}
 
@@ -397,7 +401,8 @@ func (l *Loader) checkReferences() error {
 		}
 	}
 	if !m.checkParents() || !m.checkWorkflows() {
-		return fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w", errCorrupt)
+		return fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w",
+			errCorrupt)
 	}
 	return nil
 }

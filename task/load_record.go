@@ -12,7 +12,7 @@ import (
 func storedID(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
 
 func (l *Loader) counters(_, value []byte) error {
-	l.meta = true
+	l.hasMeta = true
 	return l.m.readMeta(value)
 }
 
@@ -70,11 +70,11 @@ func (l *Loader) producer(key, value []byte) error {
 func (l *Loader) request(key, value []byte) error {
 	requests := &l.m.requests
 	e, err := readRequest(value)
-	if err != nil || storedID(key) != requests.saved {
+	if err != nil || storedID(key) != requests.firstUnsaved {
 		return errCorrupt
 	}
 	requests.add(e)
-	requests.saved++
+	requests.firstUnsaved++
 	return nil
 }
 

@@ -64,7 +64,8 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 // clearLostLeases resets a task's count of lost leases. The count affects which list of pending
 // tasks the task belongs in, so the caller must first have removed it from its list with leave.
 func (m *Machine) clearLostLeases(rec *record) {
-	if m.level < LevelLostLeases || rec.cold == 0 {
+	hasColdFields := rec.cold != 0 // the optional fields, which include the count
+	if m.level < LevelLostLeases || !hasColdFields {
 		return
 	}
 	if cold := m.coldOf(rec); cold.lostLeases != 0 {

@@ -9,13 +9,17 @@ import (
 
 // This file applies the commands of bulk operations, which operation_command.go declares and
 // explains, and keeps each operation's record. The machine never evaluates an operation's filter:
-// each StepOperation lists the tasks that the leader has found, and operateOn checks that they are
-// still in the state in which they matched.
+// each StepOperation lists the tasks that the leader has found, and applyOperationAction checks
+// that they are still in the state in which they matched.
 //
 // A bulk retry can begin with canary stages. Such a stage retries a few tasks, the canary tasks,
 // and the operation then waits to see how many of them fail again. To detect a new failure, the
 // operation stores each canary task's setbacks at the time of the retry: the sum of its failures
-// and worker deaths.
+// and worker deaths. Such an operation passes through three stages:
+//
+//	stageOne:      retry one task, and wait     --too many fail again--> OperationStopped
+//	stagePercent:  retry one percent, and wait  --too many fail again--> OperationStopped
+//	stageAll:      retry the remaining tasks    --the scan ends--------> OperationDone
 //
 // The record of an ended operation stays for operationKept, so that its totals can be read. If more
 // than maxEndedOperations have ended, the oldest record is dropped early.
@@ -61,8 +65,10 @@ func (p *OperationPlan) check(level uint32) Code {
 		}
 	}
 
-	// CanaryFailures is in thousandths.
-	if len(p.States) == 0 || p.CanaryWait < 0 || p.CanaryFailures > 1000 {
+	if len(p.States) == 0 {
+		return Invalid
+	}
+	if p.CanaryWait < 0 || p.CanaryFailures > 1000 { // CanaryFailures is in thousandths
 		return Invalid
 	}
 	hasRetryOptions := p.CanaryWait > 0 || p.KeepDependencies
@@ -102,7 +108,8 @@ func (c *StartOperation) apply(m *Machine) Result {
 	// task before its parents. If a parent were removed first, the task could become a dead letter or
 	// start. The cursor begins at the operation's own ID, which is above that of every task that the
 	// operation may change.
-	if m.level >= levelOperationOrder && op.Action != OperationRetry && !op.Finished() {
+	removesLiveTasks := op.Action != OperationRetry && !op.Finished()
+	if m.level >= levelOperationOrder && removesLiveTasks {
 		op.Cursor = OperationCursor{A: uint64(op.ID), B: cursorBackwards}
 	}
 
@@ -131,7 +138,7 @@ func (*StepOperation) creates() creation { return creation{} }
 func (c *StepOperation) needs(w *needWalk) {
 	if op := w.m.operations.all[c.ID]; op != nil && op.Action == OperationRetry {
 		for i := range c.Tasks {
-			w.change(&Correct{ID: c.Tasks[i].ID, Retry: true})
+			w.yieldChange(&Correct{ID: c.Tasks[i].ID, Retry: true})
 		}
 	}
 }
@@ -144,7 +151,9 @@ func (c *StepOperation) apply(m *Machine) Result {
 	switch {
 	case op == nil:
 		return Result{Code: NoSuchOperation}
-	case m.suspended(), op.State.Ended() || op.Cursor != c.From:
+	case m.isClusterSuspended():
+		return Result{Code: WrongState}
+	case op.State.Ended() || op.Cursor != c.From: // the step is out of date
 		return Result{Code: WrongState}
 	case op.State == OperationWaiting:
 		return m.evaluateCanary(op)
@@ -159,10 +168,10 @@ func (c *StepOperation) apply(m *Machine) Result {
 	op.Matched += uint64(len(c.Failed) + len(c.Tasks))
 
 	for _, id := range c.Failed {
-		op.fail(OperationError{ID: id, Code: Invalid})
+		op.recordFailure(OperationError{ID: id, Code: Invalid})
 	}
 	for i := range c.Tasks {
-		m.operate(op, &c.Tasks[i])
+		m.operateAndCount(op, &c.Tasks[i])
 	}
 
 	// The operation's rate determines when its next step is due.
@@ -182,42 +191,42 @@ func (c *StepOperation) apply(m *Machine) Result {
 	return Result{}
 }
 
-// operate applies the operation to one task and counts the result.
-func (m *Machine) operate(op *operation, task *OperationTask) {
+// operateAndCount applies the operation to one task and counts the result.
+func (m *Machine) operateAndCount(op *operation, task *OperationTask) {
 	// With KeepDependencies, a dead letter whose parent has failed is counted but not retried.
 	if op.KeepDependencies && task.State == DeadLetter && m.hasFailedParent(task.ID) {
 		op.DependencyFailed++
 		return
 	}
 
-	switch code := m.operateOn(op, task); code {
+	switch code := m.applyOperationAction(op, task); code {
 	case OK:
 		op.Changed++
 		if op.Stage != stageAll {
 			// Only a bulk retry has a canary, and a retried task stays live.
 			rec := m.tasks.at(m.index.get(task.ID))
 			op.Canary = append(op.Canary, task.ID)
-			op.CanarySetbacks = append(op.CanarySetbacks, m.setbacks(rec))
+			op.CanarySetbacks = append(op.CanarySetbacks, m.setbacksOf(rec))
 		}
 	case NotLive:
 		op.Skipped++
 	default:
-		op.fail(OperationError{ID: task.ID, Code: code, State: task.State})
+		op.recordFailure(OperationError{ID: task.ID, Code: code, State: task.State})
 	}
 }
 
-// fail counts a task that could not be changed. Only the first errors are kept.
-func (o *operation) fail(failure OperationError) {
+// recordFailure counts a task that could not be changed. Only the first errors are kept.
+func (o *operation) recordFailure(failure OperationError) {
 	o.Failed++
 	if len(o.Errors) < maxOperationErrors {
 		o.Errors = append(o.Errors, failure)
 	}
 }
 
-// operateOn applies the operation's action to one task. It returns NotLive if the task is no longer
-// in the state in which it matched, and Invalid if the task is newer than the operation or the plan
-// does not cover its state.
-func (m *Machine) operateOn(op *operation, task *OperationTask) Code {
+// applyOperationAction applies the operation's action to one task. It returns NotLive if the task
+// is no longer in the state in which it matched, and Invalid if the task is newer than the
+// operation or the plan does not cover its state.
+func (m *Machine) applyOperationAction(op *operation, task *OperationTask) Code {
 	if task.ID >= op.ID || !slices.Contains(op.States, task.State) {
 		return Invalid
 	}
@@ -260,7 +269,11 @@ func (m *Machine) parentFailedAgain(rec *record, since Time) bool {
 			return false
 		}
 		parent := m.tasks.at(parentSlot)
-		return parent.state == DeadLetter && m.tasks.extra(parent).at >= since
+		if parent.state != DeadLetter {
+			return false
+		}
+		diedAt := m.tasks.extra(parent).at
+		return diedAt >= since
 	})
 }
 
@@ -269,14 +282,14 @@ func (m *Machine) parentFailedAgain(rec *record, since Time) bool {
 func (m *Machine) markDependencyFailed(slot slot, rec *record) {
 	m.touch(slot, rec)
 	extra := m.tasks.extend(rec)
-	extra.at = m.now
+	extra.at = m.now // for a dead letter, this is the time of death
 	extra.reason = ReasonDependency
 }
 
 // evaluateCanary ends a canary stage once each of the stage's tasks has ended or failed again, or
 // the canary wait has elapsed. It stops the operation if too many of those tasks failed.
 func (m *Machine) evaluateCanary(op *operation) Result {
-	known, failed := m.canary(&op.Operation)
+	known, failed := m.countCanaryResults(&op.Operation)
 	if known < len(op.Canary) && m.now < op.NextAt {
 		return Result{Code: WrongState}
 	}
@@ -298,8 +311,8 @@ func (m *Machine) evaluateCanary(op *operation) Result {
 	return Result{}
 }
 
-// setbacks returns the sum of a task's failures and worker deaths.
-func (m *Machine) setbacks(rec *record) uint32 {
+// setbacksOf returns the sum of a task's failures and worker deaths.
+func (m *Machine) setbacksOf(rec *record) uint32 {
 	extra := m.tasks.extra(rec)
 	return uint32(extra.failures) + uint32(extra.deaths)
 }
@@ -320,7 +333,10 @@ const (
 // failCanary records a failure in every operation that has the task as a canary task. It does
 // nothing for a task without a journal. failure is canaryAttemptFailed or canaryStepFailed.
 func (m *Machine) failCanary(rec *record, failure uint32) {
-	if m.operations.unfinished == 0 || rec.flags&flagJournal == 0 || m.level < LevelStepRepairs {
+	if m.operations.unfinished == 0 {
+		return
+	}
+	if !rec.hasFlag(flagJournal) || m.level < LevelStepRepairs {
 		return
 	}
 
@@ -333,35 +349,40 @@ func (m *Machine) failCanary(rec *record, failure uint32) {
 	}
 }
 
-// canary counts the canary tasks whose result is known, and how many of them failed again. A task
-// failed again if it is a dead letter, is still live and has had another failure or worker death,
-// or has a step whose failure is final. Any other task counts as a success once it is no longer
-// live, or if it sleeps until after the end of the canary wait.
-func (m *Machine) canary(op *Operation) (known, failed int) {
+// countCanaryResults counts the canary tasks whose result is known, and how many of them failed
+// again. A task failed again if it is a dead letter, is still live and has had another failure or
+// worker death, or has a step whose failure is final. Any other task counts as a success once it is
+// no longer live, or if it sleeps until after the end of the canary wait.
+func (m *Machine) countCanaryResults(op *Operation) (known, failed int) {
 	for i, id := range op.Canary {
 		slot := m.index.get(id)
+		isLive := slot != 0
 		before := op.CanarySetbacks[i]
 		switch {
-		case before == canaryStepFailed || (slot != 0 && m.failedAgain(m.tasks.at(slot), before)):
+		case before == canaryStepFailed,
+			isLive && m.canaryFailedAgain(m.tasks.at(slot), before):
 			known++
 			failed++
-		case slot == 0 || m.sleepsBeyond(m.tasks.at(slot), op.NextAt):
+		case !isLive || m.sleepsBeyond(m.tasks.at(slot), op.NextAt):
 			known++
 		}
 	}
 	return known, failed
 }
 
-// failedAgain reports whether a live canary task has failed since its retry. setbacks is the task's
-// element of Operation.CanarySetbacks.
-func (m *Machine) failedAgain(rec *record, setbacks uint32) bool {
-	return rec.state == DeadLetter || setbacks == canaryAttemptFailed || m.setbacks(rec) > setbacks
+// canaryFailedAgain reports whether a live canary task has failed since its retry. setbacks is the
+// task's element of Operation.CanarySetbacks.
+func (m *Machine) canaryFailedAgain(rec *record, setbacks uint32) bool {
+	return rec.state == DeadLetter ||
+		setbacks == canaryAttemptFailed ||
+		m.setbacksOf(rec) > setbacks
 }
 
 // sleepsBeyond reports whether a task is sleeping, and wakes only after the given time.
 func (m *Machine) sleepsBeyond(rec *record, until Time) bool {
 	extra := m.tasks.extra(rec)
-	return m.level >= LevelStepRepairs && extra.reason == ReasonSleeping && extra.at > until
+	wakesAt := extra.at
+	return m.level >= LevelStepRepairs && extra.reason == ReasonSleeping && wakesAt > until
 }
 
 func (*AbortOperation) opcode() opcode    { return opAbortOperation }
@@ -431,8 +452,8 @@ func (m *Machine) dropOperation(op *operation) {
 	m.dirty.markID(KindOperation, uint64(op.ID))
 }
 
-// operationAlarm drops an operation whose retention has ended, and reports whether it did.
-func (m *Machine) operationAlarm(id ID) bool {
+// expireOperation drops an operation whose retention has ended, and reports whether it did.
+func (m *Machine) expireOperation(id ID) bool {
 	op := m.operations.all[id]
 	if op == nil {
 		return false
@@ -493,11 +514,11 @@ func (m *Machine) NewestOperation() ID { return m.operations.newest }
 
 // CanaryOf returns how many of an operation's canary tasks have a known result, and how many of
 // them failed again.
-func (m *Machine) CanaryOf(op *Operation) (known, failed int) { return m.canary(op) }
+func (m *Machine) CanaryOf(op *Operation) (known, failed int) { return m.countCanaryResults(op) }
 
-// taggedOperation is the version of an operation record that ends with tagged optional fields
-// (tail.go).
-const taggedOperation = 2
+// operationVersionTagged is the version of an operation record that ends with tagged optional
+// fields (tail.go).
+const operationVersionTagged = 2
 
 // tagDependencyFailed is present if the operation has KeepDependencies set. The tag is followed by
 // the counter Operation.DependencyFailed.
@@ -525,7 +546,7 @@ func (o *operation) append(b []byte) []byte {
 	tags := o.appendTags(nil)
 	version := byte(recordVersion)
 	if len(tags) > 0 {
-		version = taggedOperation
+		version = operationVersionTagged
 	}
 
 	b = append(b, version)
@@ -568,7 +589,7 @@ func (o *operation) totals() []*uint64 {
 func readOperation(id ID, b []byte) (*operation, error) {
 	r := reader{b: b}
 	version := r.byte()
-	if version != recordVersion && version != taggedOperation {
+	if version != recordVersion && version != operationVersionTagged {
 		return nil, errCorrupt
 	}
 
@@ -602,7 +623,7 @@ func readOperation(id ID, b []byte) (*operation, error) {
 	op.UpdatedAt = r.int()
 	op.EndedAt = r.int()
 	op.NextAt = r.int()
-	if version == taggedOperation {
+	if version == operationVersionTagged {
 		r.tail(op)
 	}
 
@@ -612,8 +633,8 @@ func readOperation(id ID, b []byte) (*operation, error) {
 	return op, r.done()
 }
 
-// operation loads the record of a bulk operation.
-func (l *Loader) operation(id uint64, value []byte) error {
+// loadOperation loads the record of a bulk operation.
+func (l *Loader) loadOperation(id uint64, value []byte) error {
 	m := l.m
 	op, err := readOperation(ID(id), value)
 	if err != nil || ID(id) >= m.nextID {

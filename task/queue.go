@@ -44,11 +44,11 @@ type queue struct {
 	classes    []uint32         // all classes, including those with no task that may be leased
 	emptyKey   uint32           // number of the fairKey for tasks without a key
 	keysBySize [keySizes]uint32 // heads of the lists that group fair keys by size, or 0
-	active     int              // fair keys with pending tasks
-	turns      int64            // last turn assigned to a fair key
+	activeKeys int              // fair keys with pending tasks
+	lastTurn   int64            // last turn assigned to a fair key
 	clock      fairClock        // shares the workers' time among fair keys; see fair_time.go
 	limiter                     // enforces settings.Rate
-	limited    bool             // whether settings.Rate is throttling the queue
+	throttled  bool             // whether settings.Rate is throttling the queue
 
 	// Controls are the holds, key limits and circuit breakers that keep tasks from starting.
 	holds          sortedSet[HoldTarget, *hold]
@@ -77,8 +77,8 @@ type queue struct {
 	streak    failureStreak
 	breakers  queueBreakers
 
-	waiting      waiters // batch callbacks that the queue has refused, and that wait for space
-	mayHaveSpace bool    // the queue is in batches.queuesWithSpace
+	waitingCallbacks waiters // batch callbacks that the queue has refused, and that wait for space
+	mayHaveSpace     bool    // the queue is in batches.queuesWithSpace
 
 	announced bool // the queue is in Effects.Ready of the log entry that is being applied
 	dirty     bool // the queue is marked for the next checkpoint
@@ -135,7 +135,7 @@ func (m *Machine) touchQueue(queue *queue) {
 
 func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
-func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
+func (c *SetQueue) needs(w *needWalk) { w.yieldSettings(c) }
 
 // level returns the lowest feature level that supports the settings. Resetting a setting that is
 // newer than LevelFeatures needs no higher level, because members of any level can apply that by
@@ -152,7 +152,7 @@ func (c *SetQueue) level() uint32 {
 		return levelDeadLetterRetention
 	case c.Settings.KeepStepValues:
 		return levelStepValues
-	case c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0:
+	case c.Fields&fieldsOfLevelFeatures != 0 || len(c.Settings.appendTags(nil)) > 0:
 		return LevelFeatures
 	}
 	return BaseLevel
@@ -194,13 +194,13 @@ func (c *SetQueue) apply(m *Machine) Result {
 
 	// The new settings also apply to what the queue already has: its history, the callbacks that wait
 	// for space, its dead letters, and the dispatch of its pending tasks.
-	m.rearmRetention(queue)
-	m.retain(queue)
+	m.invalidateRetentionAlarm(queue)
+	m.enforceRetention(queue)
 	m.recheckWaiters(queue)
 	if c.Settings.DeadLetterRetention != 0 && queue.live[DeadLetter] > 0 {
 		m.expiry.plan(m.now)
 	}
-	if c.Fields&fieldsLimits != 0 || queue.settings.Fairness != before.Fairness {
+	if c.Fields&fieldsOfDispatch != 0 || queue.settings.Fairness != before.Fairness {
 		m.applyQueueLimits(queue, &before)
 	}
 	return Result{}
@@ -209,7 +209,7 @@ func (c *SetQueue) apply(m *Machine) Result {
 func (*SetQueueMode) opcode() opcode      { return opSetQueueMode }
 func (*SetQueueMode) level() uint32       { return BaseLevel }
 func (*SetQueueMode) creates() creation   { return creation{} }
-func (c *SetQueueMode) needs(w *needWalk) { w.yield(w.ofQueue(c.Queue)) }
+func (c *SetQueueMode) needs(w *needWalk) { w.yield(w.needOfQueue(c.Queue)) }
 
 func (c *SetQueueMode) isNoOp(m *Machine) bool {
 	queue, ok := m.queueNames[c.Queue]
@@ -247,7 +247,7 @@ func (c *PurgeQueue) apply(m *Machine) Result {
 
 	waiting := queue.live[Scheduled] + queue.live[Blocked] + queue.live[Pending]
 	if waiting > 0 {
-		if queue.purgeMark == 0 {
+		if !queue.isPurging() {
 			m.purges = append(m.purges, queue.number)
 		}
 		queue.purgeMark = m.nextID
@@ -287,9 +287,16 @@ func (m *Machine) stepPurge() bool {
 
 // scanForPurge advances the cursor of a queue's purge by one step. It returns the tasks to delete,
 // and whether the scan is complete.
+//
+// The scan visits the live tasks of all queues by ascending ID. Tasks that were created after the
+// purge began have IDs from purgeMark on, and are never visited:
+//
+//	|  examined by earlier steps  |  still to examine  |  newer than the purge
+//	                  purgeCursor ^                    ^ purgeMark
 func (m *Machine) scanForPurge(queue *queue) (targets []slot, finished bool) {
 	limit := m.budget
-	if queue.purgeCursor != 0 && m.level >= levelPacedPurges {
+	isFirstStep := queue.purgeCursor == 0
+	if !isFirstStep && m.level >= levelPacedPurges {
 		limit = min(limit, maxPurgeStep)
 	}
 
@@ -356,18 +363,21 @@ func (c *DeleteQueue) apply(m *Machine) Result {
 	if !ok {
 		return Result{Code: NoSuchQueue}
 	}
-	if m.isUsed(queue) || m.deadLetterSources[queue.name] > 0 {
+	if m.isQueueInUse(queue) || m.deadLetterSources[queue.name] > 0 {
 		return Result{Code: QueueInUse}
 	}
 	m.dropQueue(queue)
 	return Result{}
 }
 
-// isUsed reports whether a queue has live tasks, waiting callbacks or a purge in progress.
-func (m *Machine) isUsed(queue *queue) bool {
+// isQueueInUse reports whether a queue has live tasks, waiting callbacks or a purge in progress.
+func (m *Machine) isQueueInUse(queue *queue) bool {
 	waiter, _, _ := m.firstWaiter(queue)
-	return queue.hasTasks() || waiter != nil || queue.purgeMark != 0
+	return queue.hasTasks() || waiter != nil || queue.isPurging()
 }
+
+// isPurging reports whether a queue has a purge in progress.
+func (q *queue) isPurging() bool { return q.purgeMark != 0 }
 
 // hasTasks reports whether a queue has live tasks.
 func (q *queue) hasTasks() bool {
@@ -432,7 +442,7 @@ func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	if m.level >= levelIdleQueueEviction {
 		number := m.idle.next(m.idle, 1)
 		for number != 0 && excess > 0 {
-			if queue := m.queues[number]; m.canEvict(queue) && !spared(queue.name) {
+			if queue := m.queues[number]; m.canEvictQueue(queue) && !spared(queue.name) {
 				excess--
 			}
 			number = m.idle.next(m.idle, number+1)
@@ -441,12 +451,13 @@ func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	return excess <= 0 && len(m.queues)+n <= maxQueueNumbers+1
 }
 
-// canEvict reports whether dropIdle may drop a queue. Unlike dropIdle, it changes nothing.
-func (m *Machine) canEvict(queue *queue) bool {
+// canEvictQueue reports whether dropIdleQueue may drop a queue. Unlike dropIdleQueue, it changes
+// nothing.
+func (m *Machine) canEvictQueue(queue *queue) bool {
 	return queue != m.tombstone &&
 		queue.keysUntil <= m.now &&
-		m.isIdle(queue) &&
-		!slices.ContainsFunc(queue.waiting, m.stillWaits)
+		m.isQueueIdle(queue) &&
+		!slices.ContainsFunc(queue.waitingCallbacks, m.stillWaits)
 }
 
 // evictForQueues evicts idle queues, except those that are spared, until n more can be created. It
@@ -456,7 +467,7 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 		if m.level < levelIdleQueueEviction {
 			return false
 		}
-		dropped := m.dropIdle(spared)
+		dropped := m.dropIdleQueue(spared)
 		if !dropped {
 			return false
 		}
@@ -464,10 +475,10 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 	return len(m.queues)+n <= maxQueueNumbers+1
 }
 
-// dropIdle drops the oldest idle queue that is not spared, and reports whether there was one. At
-// the queue limit, every request for a new queue calls dropIdle. It therefore examines only the
-// queues that may have become idle since it last found them in use.
-func (m *Machine) dropIdle(spared func(name string) bool) bool {
+// dropIdleQueue drops the oldest idle queue that is not spared, and reports whether there was one.
+// At the queue limit, every request for a new queue calls dropIdleQueue. It therefore examines only
+// the queues that may have become idle since it last found them in use.
+func (m *Machine) dropIdleQueue(spared func(name string) bool) bool {
 	for number := m.idle.next(m.idle, 1); number != 0; number = m.idle.next(m.idle, number+1) {
 		queue := m.queues[number]
 		// A queue with an open unique window cannot be evicted yet. It must stay in m.idle, because
@@ -475,7 +486,7 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 		if queue != m.tombstone && queue.keysUntil > m.now {
 			continue
 		}
-		if queue == m.tombstone || !m.isIdle(queue) {
+		if queue == m.tombstone || !m.isQueueIdle(queue) {
 			m.idle.remove(number)
 			continue
 		}
@@ -488,17 +499,17 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	return false
 }
 
-// isIdle reports whether a queue has no tasks, history, settings or controls, and no other queue
-// depends on it. It ignores waiting callbacks and unique windows.
+// isQueueIdle reports whether a queue has no tasks, history, settings or controls, and no other
+// queue depends on it. It ignores waiting callbacks and unique windows.
 //
 // Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must
 // therefore be followed by touchQueue, or be made through countSettings or countControl.
-func (m *Machine) isIdle(queue *queue) bool {
+func (m *Machine) isQueueIdle(queue *queue) bool {
 	return !queue.hasTasks() &&
 		len(queue.history.blocks) == 0 &&
 		queue.mode == QueueOpen &&
 		m.deadLetterSources[queue.name] == 0 &&
-		queue.purgeMark == 0 &&
+		!queue.isPurging() &&
 		queue.controlBytes == 0 &&
 		queue.settings.isUnset()
 }

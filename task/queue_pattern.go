@@ -68,7 +68,7 @@ func newPatterns() patterns { return patterns{all: map[string]*pattern{}} }
 func (p *patterns) acquire(s *session, queues []*queue) {
 	for i := range s.queues {
 		sq := &s.queues[i]
-		if !sq.wild {
+		if !sq.isPattern {
 			continue
 		}
 		x := p.all[sq.name]
@@ -150,12 +150,12 @@ func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bo
 		return
 	}
 	own := &sq.pattern.queues
-	for n := own.next(some, sq.last+1); n != 0; n = own.next(some, n+1) {
+	for n := own.next(some, sq.lastServed+1); n != 0; n = own.next(some, n+1) {
 		if s.entry(m.queues[n]) == i && !fn(m.queues[n]) {
 			return
 		}
 	}
-	for n := own.next(some, 0); n != 0 && n <= sq.last; n = own.next(some, n+1) {
+	for n := own.next(some, 0); n != 0 && n <= sq.lastServed; n = own.next(some, n+1) {
 		if s.entry(m.queues[n]) == i && !fn(m.queues[n]) {
 			return
 		}

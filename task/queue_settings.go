@@ -32,7 +32,7 @@ type QueueSettings struct {
 	KeyMaxRunning uint32      // maximum running tasks per fair key
 	KeyRate       Rate        // limit on task starts per fair key
 	FairWeights   []KeyWeight // sorted by key; a key that is not listed has the weight 1
-	PriorityAging Duration    // waiting time that is worth one priority level; 0 means strict priorities
+	PriorityAging Duration    // wait that is worth one priority level; 0 means strict priorities
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
 	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes.
@@ -109,12 +109,12 @@ const (
 	FieldBegunFirst
 	FieldBreaker
 
-	// fieldsLevel3 has the fields from FieldMaxRunning to FieldDeadLetterQueue, which require
-	// LevelFeatures. fieldsLimits has those from FieldMaxRunning to FieldStickyWait, which affect
-	// dispatch. Subtracting one bit from a higher one gives a mask of the bits from the lower one up
-	// to, but excluding, the higher one.
-	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
-	fieldsLimits = FieldMaxTasks - FieldMaxRunning
+	// fieldsOfDispatch has the fields that limit or order the dispatch of pending tasks.
+	fieldsOfDispatch = FieldMaxRunning | FieldRate | FieldKeyMaxRunning | FieldKeyRate |
+		FieldFairWeights | FieldPriorityAging | FieldStickyWait
+
+	// fieldsOfLevelFeatures has the fields that LevelFeatures introduced.
+	fieldsOfLevelFeatures = fieldsOfDispatch | FieldMaxTasks | FieldMaxBytes | FieldDeadLetterQueue
 )
 
 // Rate limits task starts to an average of Tasks per Per, with bursts of up to Burst. The zero
@@ -131,8 +131,11 @@ func (r Rate) IsZero() bool { return r.Tasks == 0 }
 // interval returns the average time between starts, which is at least one microsecond.
 func (r Rate) interval() Duration { return max(r.Per/Duration(max(r.Tasks, 1)), 1) }
 
-// slack returns how far a burst may run ahead of the average rate.
-func (r Rate) slack() Duration { return Duration(first(r.Burst, r.Tasks)-1) * r.interval() }
+// burstAllowance returns how far a burst may run ahead of the average rate. For example, 10 tasks
+// per second with a burst of 5 have an interval of 100 ms, and a burst may run 400 ms ahead.
+func (r Rate) burstAllowance() Duration {
+	return Duration(first(r.Burst, r.Tasks)-1) * r.interval()
+}
 
 // Built-in defaults for settings that a queue leaves unset.
 const (
@@ -163,8 +166,12 @@ var settingsFields = []struct {
 		to.Backoff.Delays = slices.Clone(from.Backoff.Delays)
 	}},
 	{FieldRetentionAge, func(to, from *QueueSettings) { to.RetentionAge = from.RetentionAge }},
-	{FieldRetentionBytes, func(to, from *QueueSettings) { to.RetentionBytes = from.RetentionBytes }},
-	{FieldRetentionTasks, func(to, from *QueueSettings) { to.RetentionTasks = from.RetentionTasks }},
+	{FieldRetentionBytes, func(to, from *QueueSettings) {
+		to.RetentionBytes = from.RetentionBytes
+	}},
+	{FieldRetentionTasks, func(to, from *QueueSettings) {
+		to.RetentionTasks = from.RetentionTasks
+	}},
 	{FieldMaxRunning, func(to, from *QueueSettings) { to.MaxRunning = from.MaxRunning }},
 	{FieldRate, func(to, from *QueueSettings) { to.Rate = from.Rate }},
 	{FieldKeyMaxRunning, func(to, from *QueueSettings) { to.KeyMaxRunning = from.KeyMaxRunning }},
@@ -182,7 +189,9 @@ var settingsFields = []struct {
 	{FieldDeadLetterRetention, func(to, from *QueueSettings) {
 		to.DeadLetterRetention = from.DeadLetterRetention
 	}},
-	{FieldKeepStepValues, func(to, from *QueueSettings) { to.KeepStepValues = from.KeepStepValues }},
+	{FieldKeepStepValues, func(to, from *QueueSettings) {
+		to.KeepStepValues = from.KeepStepValues
+	}},
 	{FieldFairness, func(to, from *QueueSettings) { to.Fairness = from.Fairness }},
 	{FieldBegunFirst, func(to, from *QueueSettings) { to.BegunFirst = from.BegunFirst }},
 	{FieldBreaker, func(to, from *QueueSettings) { to.Breaker = from.Breaker }},
@@ -416,11 +425,12 @@ func countsForQuota(state State) bool { return quotaStates&(1<<state) != 0 }
 // Invariant: q.bytes is the total payload size of the queue's tasks in quotaStates. It is derived
 // from the tasks and is not stored in the state file.
 func (q *queue) countBytes(rec *record, from, to State) {
-	counted, counts := countsForQuota(from), countsForQuota(to)
+	countedBefore := countsForQuota(from)
+	countsAfter := countsForQuota(to)
 	switch {
-	case counts && !counted:
+	case countsAfter && !countedBefore:
 		q.bytes += uint64(rec.payloadLen)
-	case counted && !counts:
+	case countedBefore && !countsAfter:
 		q.bytes -= uint64(rec.payloadLen)
 	}
 }
@@ -446,24 +456,24 @@ func (q *queue) admits(payload int, replaced *record) bool {
 	return q.settings.allowsTasks(tasks) && q.settings.allowsBytes(bytes)
 }
 
-// admitsMore reports whether a new task fits in the quota once the given usage is added.
-func (q *queue) admitsMore(added quotaUsage, payload int) bool {
+// admitsAfterAdding reports whether a new task fits in the quota once the given usage is added.
+func (q *queue) admitsAfterAdding(added quotaUsage, payload int) bool {
 	tasks := q.quotaTasks() + added.tasks + 1
 	bytes := q.bytes + added.bytes + uint64(payload)
 	return q.settings.allowsTasks(tasks) && q.settings.allowsBytes(bytes)
 }
 
-// admitsAfter reports whether a new task would fit in the quota if the given usage were freed.
-func (q *queue) admitsAfter(gone quotaUsage, payload int) bool {
+// admitsAfterFreeing reports whether a new task would fit in the quota if the given usage were freed.
+func (q *queue) admitsAfterFreeing(gone quotaUsage, payload int) bool {
 	remaining := q.quotaTasks() - gone.tasks
 	hasPlace := q.settings.MaxTasks == 0 || remaining < q.settings.MaxTasks
 	bytes := q.bytes - gone.bytes + uint64(payload)
 	return hasPlace && q.settings.allowsBytes(bytes)
 }
 
-// admitsPayload reports whether the quota allows replacing a task's payload with one of the given
-// size. A payload that is no larger is always allowed.
-func (q *queue) admitsPayload(rec *record, payload int) bool {
+// admitsPayloadChange reports whether the quota allows replacing a task's payload with one of the
+// given size. A payload that is no larger is always allowed.
+func (q *queue) admitsPayloadChange(rec *record, payload int) bool {
 	if payload <= int(rec.payloadLen) {
 		return true
 	}

@@ -52,7 +52,7 @@ func (m *Machine) HasQueue(name string) bool { return m.queueNames[name] != nil 
 // IsPurging reports whether a queue has a purge in progress.
 func (m *Machine) IsPurging(name string) bool {
 	queue, ok := m.queueNames[name]
-	return ok && queue.purgeMark != 0
+	return ok && queue.isPurging()
 }
 
 // QueueByNumber returns a queue by its number. A deleted queue has an empty name and history.
@@ -115,16 +115,16 @@ func (m *Machine) queueView(queue *queue) Queue {
 	view.Live[Cancelled] = 0
 
 	view.Settings.Backoff.Delays = slices.Clone(queue.settings.Backoff.Delays)
-	view.OldestAt = m.oldest(queue)
+	view.OldestAt = m.oldestEnqueueTime(queue)
 	return view
 }
 
-// maxLanesSeen limits how many lanes oldest and runnable examine, which bounds their cost.
+// maxLanesSeen limits how many lanes oldestEnqueueTime and runnable examine, which bounds their cost.
 const maxLanesSeen = 65_536
 
-// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no
-// task is pending. It skips held tasks.
-func (m *Machine) oldest(queue *queue) Time {
+// oldestEnqueueTime returns the earliest enqueue time among the first tasks of the queue's lanes,
+// or 0 if no task is pending. It skips held tasks.
+func (m *Machine) oldestEnqueueTime(queue *queue) Time {
 	if rec := m.oldestPending(queue); rec != nil {
 		return rec.enqueued
 	}
@@ -173,10 +173,13 @@ func (m *Machine) oldestPending(queue *queue) *record {
 // nil. It examines only the first task of each lane, and skips held tasks. A tie goes to the lowest
 // ID.
 func (m *Machine) earliestPending(queue *queue, at func(*record) Time) (oldest *record) {
+	isEarlier := func(a, b *record) bool {
+		return at(a) < at(b) || (at(a) == at(b) && a.id < b.id)
+	}
 	everyNode := func(*node) bool { return true }
 	m.eachUnheldLane(queue, everyNode, func(lane *node) {
 		rec := m.tasks.at(lane.head)
-		if oldest == nil || at(rec) < at(oldest) || (at(rec) == at(oldest) && rec.id < oldest.id) {
+		if oldest == nil || isEarlier(rec, oldest) {
 			oldest = rec
 		}
 	})

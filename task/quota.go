@@ -284,7 +284,7 @@ func (m *Machine) admitsQueue(name string, planned newQueues) bool {
 // Finding the oldest block takes time proportional to the number of queues. It therefore frees one part in blockParts more than necessary.
 func (m *Machine) trimHistory(quota *Quota, current *queue) {
 	limit := quota.Limits.HistoryBytes
-	if limit == 0 || quota.Use.HistoryBytes <= limit || m.suspended() {
+	if limit == 0 || quota.Use.HistoryBytes <= limit || m.isClusterSuspended() {
 		return
 	}
 	var oldest heap[oldestBlock, *oldestBlock]

@@ -163,7 +163,7 @@ func (m *Machine) settleMeter() {
 func (m *Machine) meterEverything() {
 	m.index.after(0, func(s slot) bool {
 		m.meterTask(s)
-		if r := m.tasks.at(s); r.flags&flagUnique != 0 && m.meter.mode == meterAll {
+		if r := m.tasks.at(s); r.flags&flagHoldsUnique != 0 && m.meter.mode == meterAll {
 			q := m.queueOf(r)
 			m.meterWindow(makeUniqueKey(q.number, m.coldOf(r).uniqueKey), q.name)
 		}
@@ -245,16 +245,16 @@ func (m *Machine) measureTask(r *record) (queue string, c charge) {
 	if r.cold == 0 {
 		return queue, c
 	}
-	memory += m.arena.size(r.cold) + b2i(r.flags&flagUnique != 0)*uniqueFootprint + b2i(r.flags&flagParents != 0)*parentFootprint
+	memory += m.arena.size(r.cold) + b2i(r.flags&flagHoldsUnique != 0)*uniqueFootprint + b2i(r.flags&flagParents != 0)*parentFootprint
 	if m.tasks.shape(r).keys != 0 {
 		keys := m.keysOf(r)
 		c.shapeBytes += uint32(keys.footprint() + laneFootprint + b2i(len(keys.require) > 0)*stageFootprint)
 	}
 	if r.flags&flagJournal != 0 {
 		usage := m.journalOf(r).usage()
-		c.payload += uint32(usage.values)
+		c.payload += uint32(usage.valueBytes)
 		if countsForQuota(r.state) {
-			c.journal = uint32(usage.bytes + usage.values)
+			c.journal = uint32(usage.bytes + usage.valueBytes)
 		}
 	}
 	if r.state == DeadLetter {

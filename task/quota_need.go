@@ -9,6 +9,9 @@ import "iter"
 // QuotaNeeds calls the command's needs method with a needWalk, whose methods yield a QuotaNeed for
 // each part. The leader then admits the need, or refuses that part or the whole command. A record
 // is charged to a quota if it counts toward that quota's use.
+//
+// The methods of needWalk that are named needOf... return a need, which the caller may adjust
+// before it calls yield. Those that are named yield... compute their needs and yield them.
 
 // NeedKind says what a need is for. The leader refuses new work at a quota's limit, but admits some
 // needs of work in progress beyond the limit, so that the work can finish.
@@ -48,10 +51,10 @@ type QuotaNeed struct {
 	// Parent is the task that adds a child or follow-up.
 	Parent ID
 
-	task     *NewTask      // the task that the part enqueues, or nil
-	replaces ID            // the existing task that the command replaces with task, or 0
-	separate bool          // whether task can be refused without the rest of the command
-	tick     *ScheduleTick // the tick that the part fires, or nil
+	task           *NewTask      // the task that the part enqueues, or nil
+	replaces       ID            // the existing task that the command replaces with task, or 0
+	refusableAlone bool          // whether task can be refused without the rest of the command
+	tick           *ScheduleTick // the tick that the part fires, or nil
 
 	// templates are the parts of the command that become tasks, other than task. Some may be nil.
 	templates []*NewTask
@@ -69,7 +72,7 @@ func (d *QuotaNeed) Refuse(refusal *QuotaError) bool {
 	switch {
 	case d.tick != nil:
 		d.tick.OverQuota = true
-	case d.separate:
+	case d.refusableAlone:
 		*d.task = NewTask{Queue: refusedQueue, refusal: refusal}
 	default:
 		return false
@@ -108,7 +111,8 @@ func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 	// Unless the command names the task that it replaces, the unique key may determine it.
 	replaced := need.replaces
 	queue := m.queueNames[task.Queue]
-	if replaced == 0 && queue != nil && task.UniqueKey != "" && task.RetryOf == 0 {
+	claimsKey := task.UniqueKey != "" && task.RetryOf == 0
+	if replaced == 0 && queue != nil && claimsKey {
 		key := makeUniqueKey(queue.number, task.UniqueKey)
 		replaced = m.holderOf(key)
 		if task.UniqueMode == UniqueReject || task.UniqueMode == UniqueReturn {
@@ -127,7 +131,7 @@ func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 	// The replaced task makes room only if it is charged to the quota that is exceeded.
 	chargedQueue, charge := m.measureTask(m.tasks.at(slot))
 	freed := charge.use()
-	needed := task.use()
+	needed := task.estimateUse()
 	return MatchQueue(exceeded.Pattern, chargedQueue) &&
 		needed.Of(exceeded.Limit) <= freed.Of(exceeded.Limit)
 }
@@ -136,7 +140,7 @@ func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 func (m *Machine) QuotaCharge(id ID) (use QuotaUse, child bool) {
 	slot := m.index.get(id)
 	use = m.meter.chargeOf(slot).use()
-	child = slot != 0 && m.tasks.at(slot).flags&flagChild != 0
+	child = slot != 0 && m.tasks.at(slot).hasFlag(flagChild)
 	return use, child
 }
 
@@ -166,7 +170,7 @@ type needWalk struct {
 	m     *Machine
 	visit func(*QuotaNeed)
 
-	// The tasks of a command are usually alike, so newTask caches what it found for the previous one.
+	// The tasks of a command are usually alike, so needOfTask caches what it found for the previous one.
 	queue    string    // the name of that task's queue
 	quotas   []*Quota  // the quotas of that queue
 	shape    [4]string // that task's kind, fair key, singleton key and sticky key
@@ -183,8 +187,8 @@ func (w *needWalk) yield(need QuotaNeed) {
 	}
 }
 
-// following marks a need as that of a follow-up, if the lease is held, and returns it.
-func (w *needWalk) following(lease LeaseRef, need QuotaNeed) QuotaNeed {
+// markFollowUp marks a need as that of a follow-up, if the lease is held, and returns it.
+func (w *needWalk) markFollowUp(lease LeaseRef, need QuotaNeed) QuotaNeed {
 	if lease.ID == 0 {
 		return need
 	}
@@ -196,21 +200,21 @@ func (w *needWalk) following(lease LeaseRef, need QuotaNeed) QuotaNeed {
 	return need
 }
 
-// ofQueue returns the need of using a queue, which adds nothing unless the queue is new.
-func (w *needWalk) ofQueue(name string) QuotaNeed {
+// needOfQueue returns the need of using a queue, which adds nothing unless the queue is new.
+func (w *needWalk) needOfQueue(name string) QuotaNeed {
 	if queue := w.m.queueNames[name]; queue != nil {
 		return QuotaNeed{Quotas: queue.quotas}
 	}
 	return QuotaNeed{Quotas: w.m.quotas.matching(name), NewQueue: name}
 }
 
-// newTask returns the need of enqueuing a task.
-func (w *needWalk) newTask(task *NewTask) QuotaNeed {
+// needOfTask returns the need of enqueuing a task.
+func (w *needWalk) needOfTask(task *NewTask) QuotaNeed {
 	if task.Queue == refusedQueue {
 		return QuotaNeed{}
 	}
 	if task.Queue != w.queue {
-		queueNeed := w.ofQueue(task.Queue)
+		queueNeed := w.needOfQueue(task.Queue)
 		w.queue = task.Queue
 		w.quotas = queueNeed.Quotas
 		w.newQueue = queueNeed.NewQueue
@@ -224,7 +228,7 @@ func (w *needWalk) newTask(task *NewTask) QuotaNeed {
 		lease = task.AddedBy
 	}
 	if len(w.quotas) == 0 {
-		return w.following(lease, QuotaNeed{})
+		return w.markFollowUp(lease, QuotaNeed{})
 	}
 
 	memory := w.noteShape(task)
@@ -233,13 +237,13 @@ func (w *needWalk) newTask(task *NewTask) QuotaNeed {
 	}
 	need := QuotaNeed{
 		Quotas:   w.quotas,
-		Adds:     task.use(),
+		Adds:     task.estimateUse(),
 		Tasks:    1,
 		NewQueue: w.newQueue,
 		task:     task,
 	}
 	need.Adds.MemoryBytes += uint64(memory)
-	return w.following(lease, need)
+	return w.markFollowUp(lease, need)
 }
 
 // noteShape remembers a task's kind and dispatch keys, and returns the memory that they are
@@ -259,8 +263,8 @@ func (w *needWalk) noteShape(task *NewTask) (memory int) {
 	return memory
 }
 
-// use estimates how much memory and payload a new task adds to its quotas.
-func (t *NewTask) use() QuotaUse {
+// estimateUse estimates how much memory and payload a new task adds to its quotas.
+func (t *NewTask) estimateUse() QuotaUse {
 	memory := taskFootprint + chargeFootprint
 	if t.UniqueKey != "" {
 		memory += uniqueFootprint + len(t.UniqueKey)
@@ -288,36 +292,36 @@ func labelsSize(labels []Label) (size int) {
 	return size
 }
 
-// imported yields the need of importing a task. A dead letter is charged to the queue in which it
-// died, so that moving it to a shared dead letter queue does not evade a quota.
-func (w *needWalk) imported(imported *ImportedTask) {
+// yieldImport yields the need of importing a task. A dead letter is charged to the queue in which
+// it died, so that moving it to a shared dead letter queue does not evade a quota.
+func (w *needWalk) yieldImport(imported *ImportedTask) {
 	task := imported.NewTask
 	if imported.State == DeadLetter {
 		task.Queue = first(imported.Origin, task.Queue)
 	}
 
-	need := w.newTask(&task)
+	need := w.needOfTask(&task)
 	for i := range imported.Errors {
 		need.Adds.MemoryBytes += uint64(len(imported.Errors[i].Message))
 	}
 	w.yield(need)
 }
 
-// child yields the need of the child that a journal write spawns, if there is one.
-func (w *needWalk) child(write *JournalWrite) {
+// yieldChild yields the need of the child that a journal write spawns, if there is one.
+func (w *needWalk) yieldChild(write *JournalWrite) {
 	if write.Child != nil && w.m.index.get(write.ID) != 0 {
-		need := w.newTask(write.Child)
+		need := w.needOfTask(write.Child)
 		need.Kind = NeedChild
-		need.separate = true
+		need.refusableAlone = true
 		need.Parent = write.ID
 		w.yield(need)
 	}
 }
 
-// signal yields the need of a signal. If the signal has no recipient and starts a task, the need
-// covers that task and the signal. Otherwise it covers the entry in the recipient's journal. A
+// yieldSignal yields the need of a signal. If the signal has no recipient and starts a task, the
+// need covers that task and the signal. Otherwise it covers the entry in the recipient's journal. A
 // signal that its recipient is waiting for has no need.
-func (w *needWalk) signal(cmd *Signal) {
+func (w *needWalk) yieldSignal(cmd *Signal) {
 	m := w.m
 	adds := QuotaUse{
 		MemoryBytes:  uint64(entryHeader + len(cmd.Name)),
@@ -329,17 +333,17 @@ func (w *needWalk) signal(cmd *Signal) {
 		task := *cmd.Start
 		task.Queue = cmd.Queue
 		task.UniqueKey = cmd.UniqueKey
-		need := w.newTask(&task)
+		need := w.needOfTask(&task)
 		need.Adds.Add(adds)
 		need.templates = []*NewTask{cmd.Start}
 		w.yield(need)
 	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(cmd):
-		w.entry(id, adds)
+		w.yieldJournalEntry(id, adds)
 	}
 }
 
-// entry yields the need of a value that a client adds to the journal of a task.
-func (w *needWalk) entry(id ID, adds QuotaUse) {
+// yieldJournalEntry yields the need of a value that a client adds to the journal of a task.
+func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
 	slot := w.m.index.get(id)
 	if slot == 0 {
 		return
@@ -350,14 +354,18 @@ func (w *needWalk) entry(id ID, adds QuotaUse) {
 	}
 }
 
-// tick yields the needs of a due tick, unless it is going to create no task anyway.
-func (w *needWalk) tick(tick *ScheduleTick) {
+// yieldTick yields the needs of a due tick, unless it is going to create no task anyway.
+func (w *needWalk) yieldTick(tick *ScheduleTick) {
 	schedule := w.m.schedules.byName[tick.Schedule]
-	if schedule == nil || tick.Missed > 0 || len(w.m.quotasOfSchedule(schedule)) == 0 {
+	if schedule == nil || tick.Missed > 0 {
+		return
+	}
+	if len(w.m.quotasOfSchedule(schedule)) == 0 {
 		return
 	}
 	policy := &schedule.policy
-	if policy.Overlap == OverlapSkip && len(schedule.live) > 0 && policy.Misfire != MisfireCatchUp {
+	skipsForOverlap := policy.Overlap == OverlapSkip && len(schedule.live) > 0
+	if skipsForOverlap && policy.Misfire != MisfireCatchUp {
 		return
 	}
 
@@ -372,13 +380,13 @@ func (w *needWalk) tick(tick *ScheduleTick) {
 
 	// Creating the tasks may create their queues, each of which is a need of its own.
 	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(schedule.id)}) {
-		yield(w.ofQueue(name))
+		yield(w.needOfQueue(name))
 	}
-	yield(w.ticks(tick.Schedule, 1))
+	yield(w.needOfTicks(tick.Schedule, 1))
 }
 
-// ticks returns the need of n ticks of a schedule.
-func (w *needWalk) ticks(name string, n uint64) QuotaNeed {
+// needOfTicks returns the need of n ticks of a schedule.
+func (w *needWalk) needOfTicks(name string, n uint64) QuotaNeed {
 	schedule := w.m.schedules.byName[name]
 	if schedule == nil {
 		return QuotaNeed{}
@@ -400,11 +408,18 @@ func (m *Machine) quotasOfSchedule(schedule *schedule) []*Quota {
 	return nil
 }
 
-// change yields the needs of moving, editing or retrying a live task. For a quota that covers the
-// task's new queue but not its current one, the task counts as a new task. For a quota that covers
-// both, only a larger payload needs space, and only the retry of a dead letter counts toward the
-// rate.
-func (w *needWalk) change(cmd *Correct) {
+// yieldChange yields the needs of moving, editing or retrying a live task. For a quota that covers
+// the task's new queue but not its current one, the task counts as a new task. For a quota that
+// covers both, only a larger payload needs space, and only the retry of a dead letter counts toward
+// the rate.
+//
+// For example, a dead letter is retried and moved from the queue mail.eu to mail.us:
+//
+//	quota     need
+//	mail.eu   none, because the task leaves it
+//	mail.us   the task's memory and payload, and one task toward the rate
+//	mail.*    one task toward the rate
+func (w *needWalk) yieldChange(cmd *Correct) {
 	slot := w.m.index.get(cmd.ID)
 	if slot == 0 {
 		return
@@ -416,7 +431,7 @@ func (w *needWalk) change(cmd *Correct) {
 	// need is what the change adds to each quota of the task's new queue.
 	need := QuotaNeed{Quotas: current}
 	if cmd.Queue != "" {
-		need = w.ofQueue(cmd.Queue)
+		need = w.needOfQueue(cmd.Queue)
 	}
 	if cmd.SetPayload && len(cmd.Payload) > int(rec.payloadLen) {
 		need.Adds.PayloadBytes = uint64(len(cmd.Payload)) - uint64(rec.payloadLen)
@@ -435,10 +450,10 @@ func (w *needWalk) change(cmd *Correct) {
 	w.yield(need)
 }
 
-// settings yields the needs of SetQueue: the queue, the growth of its fair weights, and its dead
-// letter queue.
-func (w *needWalk) settings(cmd *SetQueue) {
-	need := w.ofQueue(cmd.Queue)
+// yieldSettings yields the needs of SetQueue: the queue, the growth of its fair weights, and its
+// dead letter queue.
+func (w *needWalk) yieldSettings(cmd *SetQueue) {
+	need := w.needOfQueue(cmd.Queue)
 	if cmd.Fields&FieldFairWeights != 0 {
 		growth := weightsFootprint(cmd.Settings.FairWeights)
 		if queue := w.m.queueNames[cmd.Queue]; queue != nil {
@@ -450,14 +465,14 @@ func (w *needWalk) settings(cmd *SetQueue) {
 
 	dead := cmd.Settings.DeadLetterQueue
 	if cmd.Fields&FieldDeadLetterQueue != 0 && dead != "" {
-		w.yield(w.ofQueue(dead))
+		w.yield(w.needOfQueue(dead))
 	}
 }
 
-// schedule yields the needs of creating or updating a schedule. A quota to which the schedule is
-// already charged needs space only for the growth of the definition. Any other quota needs space
+// yieldSchedule yields the needs of creating or updating a schedule. A quota to which the schedule
+// is already charged needs space only for the growth of the definition. Any other quota needs space
 // for the whole schedule.
-func (w *needWalk) schedule(cmd *PutSchedule) {
+func (w *needWalk) yieldSchedule(cmd *PutSchedule) {
 	updated := Schedule{Template: cmd.Template, Group: cmd.Group}
 	quotas := w.m.quotasOfAll(updated.Queues())
 	if len(quotas) == 0 {

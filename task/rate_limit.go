@@ -37,7 +37,7 @@ func (m *Machine) forgivesDebt(before, now Rate) bool { return before != now || 
 // clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without the
 // limit, a queue whose rate rises from one task per hour to one per second could still wait an hour.
 func (b *bucket) clamp(r Rate, now Time) bool {
-	if empty := after(now, r.slack()+r.interval()); !r.IsZero() && Time(*b) > empty {
+	if empty := after(now, r.burstAllowance()+r.interval()); !r.IsZero() && Time(*b) > empty {
 		*b = bucket(empty)
 		return true
 	}
@@ -48,7 +48,7 @@ func (b *bucket) clamp(r Rate, now Time) bool {
 func (b bucket) allows(r Rate, now Time) bool { return r.IsZero() || b.opensAt(r) <= now }
 
 // opensAt returns when the next task may start.
-func (b bucket) opensAt(r Rate) Time { return Time(b) - r.slack() }
+func (b bucket) opensAt(r Rate) Time { return Time(b) - r.burstAllowance() }
 
 // due returns when the bucket must next be checked. For a closed bucket, that is when it allows the next task. For an open bucket, it is
 // when the bucket is full.
@@ -95,7 +95,7 @@ func (m *Machine) stepWakes() {
 
 // wakeQueue checks a queue's bucket, unless the wake is outdated.
 func (m *Machine) wakeQueue(q *queue, w wake) {
-	if q.wakeAt == w.at && !q.postpone(m, w, q.settings.Rate, q.limited) {
+	if q.wakeAt == w.at && !q.postpone(m, w, q.settings.Rate, q.throttled) {
 		m.limitQueue(q)
 	}
 }
@@ -150,10 +150,10 @@ func (m *Machine) limitQueue(q *queue) {
 		m.touchQueue(q)
 	}
 	limited := !q.limit.allows(r, m.now)
-	if q.limited && !limited && q.live[Pending] > 0 {
+	if q.throttled && !limited && q.live[Pending] > 0 {
 		m.announce(q)
 	}
-	q.limited = limited
+	q.throttled = limited
 }
 
 // applyQueueLimits applies a queue's changed limits and weights.

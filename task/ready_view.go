@@ -17,7 +17,7 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	}
 	r := m.tasks.at(s)
 	q := m.queueOf(r)
-	p := Place{Keys: q.active}
+	p := Place{Keys: q.activeKeys}
 	t := m.fairKeys.get(m.tree.at(m.tree.at(r.owner).parent).key)
 	age := m.agesInKey(q, t)
 	for _, share := range t.shares {
@@ -101,7 +101,7 @@ func (m *Machine) Hold(id ID) (h Hold) {
 	}
 	r := m.tasks.at(s)
 	q := m.queueOf(r)
-	h.Suspended = m.suspended()
+	h.Suspended = m.isClusterSuspended()
 	h.Paused = q.mode == QueuePaused
 	if limit := uint64(q.settings.MaxRunning); limit > 0 && q.live[Running] >= limit {
 		h.Running = q.live[Running]
@@ -176,7 +176,7 @@ func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
 		return d
 	}
 	d.Running = q.live[Running]
-	if q.mode == QueuePaused || m.suspended() {
+	if q.mode == QueuePaused || m.isClusterSuspended() {
 		return d
 	}
 	d.Runnable = m.runnable(q, labels, pool)

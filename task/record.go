@@ -12,21 +12,26 @@ import (
 // A record starts with its version. Released encodings never change, so an encoder chooses the
 // lowest version that can hold its fields; tail.go says where new fields go. wire.go has the
 // encodings of numbers and strings.
+//
+// In memory, a live task has up to four parts (slab.go): its record, the shape that it shares with
+// similar tasks, the extra with its times and attempt counts, and the rarely used cold fields. The
+// stored form joins them, with the cold fields at the end.
 
 // Versions of records.
 const (
 	// recordVersion is the base version of all records.
 	recordVersion = 1
-	// leveledMeta is the version of the meta record, which holds the machine's counters, from feature
-	// level 2 on. Such a record starts with the feature level, which determines whether the rest can
-	// be read.
-	leveledMeta = 2
-	// readyTask is the version of a task record that includes the ready time, at which the task last
-	// became pending.
-	readyTask = 2
-	// leasedTask is the version of a running task's record that includes the ready time, even if it
-	// is 0, and a beforeLease: the fields that the lease overwrote, so that the lease can be undone.
-	leasedTask = 3
+	// metaVersionLeveled is the version of the meta record, which holds the machine's counters, from
+	// feature level 2 on. Such a record starts with the feature level, which determines whether the
+	// rest can be read.
+	metaVersionLeveled = 2
+	// taskVersionReady is the version of a task record that includes the ready time, at which the
+	// task last became pending.
+	taskVersionReady = 2
+	// taskVersionLeased is the version of a running task's record that includes the ready time, even
+	// if it is 0, and a beforeLease: the fields that the lease overwrote, so that the lease can be
+	// undone.
+	taskVersionLeased = 3
 )
 
 // maxTimeout is the longest attempt timeout, in milliseconds.
@@ -42,9 +47,9 @@ func (m *Machine) appendTask(b []byte, rec *record) []byte {
 	version := byte(recordVersion)
 	switch {
 	case leased:
-		version = leasedTask
+		version = taskVersionLeased
 	case extra.ready != 0:
-		version = readyTask
+		version = taskVersionReady
 	}
 
 	// The last of these bytes has two parts. Its low bits say which keys the task holds. Its high
@@ -54,9 +59,9 @@ func (m *Machine) appendTask(b []byte, rec *record) []byte {
 		byte(rec.state),
 		byte(extra.reason),
 		shape.priority,
-		rec.holdings()|byte(extra.basis)<<basisShift,
+		rec.heldKeyBits()|byte(extra.basis)<<basisShift,
 	)
-	if version >= readyTask {
+	if version >= taskVersionReady {
 		b = appendInt(b, extra.ready)
 	}
 	if leased {
@@ -103,12 +108,12 @@ const (
 	holdsSingleton
 )
 
-// holdings returns the bits for the keys that a task holds.
-func (r *record) holdings() (held byte) {
-	if r.flags&flagUnique != 0 {
+// heldKeyBits returns the bits for the keys that a task holds.
+func (r *record) heldKeyBits() (held byte) {
+	if r.hasFlag(flagHoldsUnique) {
 		held |= holdsUnique
 	}
-	if r.flags&flagHoldsKey != 0 {
+	if r.hasFlag(flagHoldsSingleton) {
 		held |= holdsSingleton
 	}
 	return held
@@ -120,11 +125,11 @@ type storedTask struct {
 	record
 	extra
 	shape
-	kindName string
-	session  uint64      // the session that holds the lease, or for which the task is reserved
-	before   beforeLease // the fields that the current lease overwrote
-	cold     []byte      // the encoding of the rarely used fields
-	origin   string      // the task's origin queue, copied from the cold fields
+	kindName    string
+	session     uint64      // the session that holds the lease, or for which the task is reserved
+	beforeLease beforeLease // the fields that the current lease overwrote
+	cold        []byte      // the encoding of the rarely used fields
+	origin      string      // the task's origin queue, copied from the cold fields
 }
 
 // readTask decodes the output of appendTask. The result aliases b.
@@ -132,7 +137,7 @@ func readTask(b []byte) (storedTask, error) {
 	r := reader{b: b}
 	var stored storedTask
 	version := r.byte()
-	if version < recordVersion || version > leasedTask {
+	if version < recordVersion || version > taskVersionLeased {
 		return stored, errCorrupt
 	}
 
@@ -144,21 +149,21 @@ func readTask(b []byte) (storedTask, error) {
 	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisBackoff)<<basisShift)
 	stored.basis = runBasis(held >> basisShift)
 	if held&holdsUnique != 0 {
-		stored.flags |= flagUnique
+		stored.flags |= flagHoldsUnique
 	}
 
 	// The encoder chooses the lowest version that fits, so a record that does not need the fields of
 	// its version is corrupt.
-	if version == readyTask {
+	if version == taskVersionReady {
 		stored.ready = r.int()
 		if stored.ready == 0 {
 			r.fail()
 		}
 	}
-	if version == leasedTask {
+	if version == taskVersionLeased {
 		stored.ready = r.int()
-		stored.before.read(&r)
-		if stored.state != Running || stored.before == (beforeLease{}) {
+		stored.beforeLease.read(&r)
+		if stored.state != Running || stored.beforeLease == (beforeLease{}) {
 			r.fail()
 		}
 	}
@@ -190,7 +195,7 @@ func readTask(b []byte) (storedTask, error) {
 	cold.read(&r)
 	stored.deriveFrom(&cold)
 	if held&holdsSingleton != 0 {
-		stored.flags |= flagHoldsKey
+		stored.flags |= flagHoldsSingleton
 	}
 	if !stored.agreesWith(&cold) {
 		r.fail()
@@ -202,7 +207,7 @@ func readTask(b []byte) (storedTask, error) {
 // memory, they let the machine examine a task without decoding its cold fields.
 func (t *storedTask) deriveFrom(cold *cold) {
 	if cold.tick.schedule != "" {
-		t.flags |= flagScheduled
+		t.flags |= flagFromSchedule
 	}
 	if cold.rank != 0 {
 		t.flags |= flagRanked
@@ -226,7 +231,7 @@ func (t *storedTask) deriveFrom(cold *cold) {
 		t.flags |= flagJournal
 	}
 
-	t.lost = uint8(min(cold.lostLeases, isolateAfterLost))
+	t.lostLeases = uint8(min(cold.lostLeases, isolateAfterLost))
 	t.origin = cold.origin
 }
 
@@ -242,7 +247,7 @@ func (t *storedTask) agreesWith(cold *cold) bool {
 	}
 
 	canHoldKey := cold.ordered && t.state != DeadLetter
-	return t.flags&flagHoldsKey == 0 || canHoldKey
+	return !t.hasFlag(flagHoldsSingleton) || canHoldKey
 }
 
 // hasValidSteps reports whether the journal, if there is one, and the step state are well formed.
@@ -338,7 +343,7 @@ func DecodeFinished(b []byte) (Task, error) {
 
 	cold.detach()
 	task.setCold(&cold)
-	task.keepJournal(&cold)
+	task.copyJournal(&cold)
 	return task, nil
 }
 
@@ -383,8 +388,8 @@ func (t *Task) setCold(cold *cold) {
 	t.describeSteps(cold)
 }
 
-// keepJournal copies the journal of a task that is decoded from a record.
-func (t *Task) keepJournal(cold *cold) {
+// copyJournal copies the journal of a task that is decoded from a record.
+func (t *Task) copyJournal(cold *cold) {
 	t.journal = slices.Clone(cold.journal)
 	t.steps = slices.Clone(cold.steps)
 	t.Unreceived = cold.journal.unreceived()
@@ -395,7 +400,7 @@ func (m *Machine) appendMeta(b []byte) []byte {
 	if m.level == BaseLevel {
 		b = append(b, recordVersion)
 	} else {
-		b = append(b, leveledMeta)
+		b = append(b, metaVersionLeveled)
 		b = appendUint(b, uint64(m.level))
 	}
 
@@ -430,7 +435,7 @@ func (m *Machine) readMeta(b []byte) error {
 	r := reader{b: b}
 	switch r.byte() {
 	case recordVersion:
-	case leveledMeta:
+	case metaVersionLeveled:
 		m.level = r.uint32()
 		if r.bad || m.level <= BaseLevel {
 			return errCorrupt
@@ -450,7 +455,7 @@ func (m *Machine) readMeta(b []byte) error {
 	m.lastSession = r.uint()
 	m.lastProducer = r.uint()
 	m.requests.first = r.uint()
-	m.requests.saved = m.requests.first
+	m.requests.firstUnsaved = m.requests.first
 
 	for range r.count() {
 		m.purges = append(m.purges, r.uint32())
@@ -467,15 +472,15 @@ func (m *Machine) readMeta(b []byte) error {
 	return r.done()
 }
 
-// taggedQueue is the version of a queue record that ends with tagged optional fields.
-const taggedQueue = 2
+// queueVersionTagged is the version of a queue record that ends with tagged optional fields.
+const queueVersionTagged = 2
 
 // append encodes the record of a queue, which readQueue decodes.
 func (q *queue) append(b []byte) []byte {
 	tags := q.appendTags(nil)
 	version := byte(recordVersion)
 	if len(tags) > 0 {
-		version = taggedQueue
+		version = queueVersionTagged
 	}
 
 	b = append(b, version)
@@ -517,7 +522,7 @@ func (q *queue) totals() []*uint64 {
 func readQueue(number uint32, b []byte) (*queue, error) {
 	r := reader{b: b}
 	version := r.byte()
-	if version != recordVersion && version != taggedQueue {
+	if version != recordVersion && version != queueVersionTagged {
 		return nil, errCorrupt
 	}
 
@@ -546,7 +551,7 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 		})
 	}
 
-	if version == taggedQueue {
+	if version == queueVersionTagged {
 		r.tail(queue)
 		queue.settings.FairWeights = cloneWeights(queue.settings.FairWeights)
 		queue.settings.DeadLetterQueue = strings.Clone(queue.settings.DeadLetterQueue)
@@ -556,45 +561,46 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 
 // Versions of a session's record after recordVersion.
 const (
-	// drainingSession is the record version of a draining session.
-	drainingSession = 2
-	// patternSession is the record version of a session with queue patterns or per-queue limits.
-	// The record ends with those fields and the draining flag.
-	patternSession = 3
-	// termsSession is the record version of a session that is local, has its own TTL, or lists leases
-	// that have started. The record has the fields of a patternSession, followed by those three.
-	termsSession = 4
-	// renewerSession is the record version of a session with a recorded renewer. The record has the
-	// fields of a termsSession, followed by the renewer.
-	renewerSession = 5
+	// sessionVersionDraining is the record version of a draining session.
+	sessionVersionDraining = 2
+	// sessionVersionPatterns is the record version of a session with queue patterns or per-queue
+	// limits. The record ends with those fields and the draining flag.
+	sessionVersionPatterns = 3
+	// sessionVersionTerms is the record version of a session that is local, has its own TTL, or lists
+	// leases that have started. The record has the fields of sessionVersionPatterns, followed by
+	// those three.
+	sessionVersionTerms = 4
+	// sessionVersionRenewer is the record version of a session with a recorded renewer. The record
+	// has the fields of sessionVersionTerms, followed by the renewer.
+	sessionVersionRenewer = 5
 )
 
 // append encodes the record of a session, which readSession decodes.
 func (s *session) append(b []byte) []byte {
 	version := byte(recordVersion)
-	needsPatterns := func(served servedQueue) bool { return served.wild || served.maxRunning > 0 }
+	needsPatterns := func(served servedQueue) bool { return served.isPattern || served.maxRunning > 0 }
 	switch {
 	case s.renewer != "":
-		version = renewerSession
-	case s.ttl != 0 || s.local || len(s.started) > 0:
-		version = termsSession
+		version = sessionVersionRenewer
+	case s.ttl != 0 || s.local || len(s.startedTokens) > 0:
+		version = sessionVersionTerms
 	case slices.ContainsFunc(s.queues, needsPatterns):
-		version = patternSession
+		version = sessionVersionPatterns
 	case s.draining:
-		version = drainingSession
+		version = sessionVersionDraining
 	}
 
 	b = append(b, version)
 	b = appendBytes(b, s.worker)
 	b = appendBytes(b, s.pool)
 	b = appendInt(b, s.openedAt)
-	b = appendInt(b, s.silent)
+	b = appendInt(b, s.silentSince)
 
 	b = appendUint(b, uint64(len(s.queues)))
 	for _, served := range s.queues {
 		b = appendBytes(b, served.name)
 		b = appendInt(b, served.weight)
-		b = appendInt(b, served.current)
+		b = appendInt(b, served.currentWeight)
 	}
 	b = appendUint(b, uint64(len(s.kinds)))
 	for _, kind := range s.kinds {
@@ -602,20 +608,20 @@ func (s *session) append(b []byte) []byte {
 	}
 	b = appendLabels(b, s.labels)
 
-	if version >= patternSession {
+	if version >= sessionVersionPatterns {
 		for _, served := range s.queues {
-			b = append(b, byte(b2i(served.wild)))
+			b = append(b, byte(b2i(served.isPattern)))
 			b = appendUint(b, uint64(served.maxRunning))
-			b = appendUint(b, uint64(served.last))
+			b = appendUint(b, uint64(served.lastServed))
 		}
 		b = append(b, byte(b2i(s.draining)))
 	}
-	if version >= termsSession {
+	if version >= sessionVersionTerms {
 		b = appendInt(b, s.ttl)
 		b = appendBool(b, s.local)
-		b = appendTokens(b, s.started)
+		b = appendTokens(b, s.startedTokens)
 	}
-	if version >= renewerSession {
+	if version >= sessionVersionRenewer {
 		b = appendBytes(b, s.renewer)
 	}
 	return b
@@ -624,24 +630,24 @@ func (s *session) append(b []byte) []byte {
 func readSession(id uint64, b []byte) (*session, error) {
 	r := reader{b: b}
 	version := r.byte()
-	if version < recordVersion || version > renewerSession {
+	if version < recordVersion || version > sessionVersionRenewer {
 		return nil, errCorrupt
 	}
 
 	session := &session{
-		id:       id,
-		worker:   strings.Clone(r.string()),
-		pool:     strings.Clone(r.string()),
-		openedAt: r.int(),
-		silent:   r.int(),
-		draining: version == drainingSession,
+		id:          id,
+		worker:      strings.Clone(r.string()),
+		pool:        strings.Clone(r.string()),
+		openedAt:    r.int(),
+		silentSince: r.int(),
+		draining:    version == sessionVersionDraining,
 	}
 
 	for range r.count() {
 		session.queues = append(session.queues, servedQueue{
-			name:    strings.Clone(r.string()),
-			weight:  r.int(),
-			current: r.int(),
+			name:          strings.Clone(r.string()),
+			weight:        r.int(),
+			currentWeight: r.int(),
 		})
 	}
 	for range r.count() {
@@ -649,21 +655,21 @@ func readSession(id uint64, b []byte) (*session, error) {
 	}
 	session.labels = cloneLabels(r.labels())
 
-	if version >= patternSession {
+	if version >= sessionVersionPatterns {
 		for i := range session.queues {
 			served := &session.queues[i]
-			served.wild = r.bool()
+			served.isPattern = r.bool()
 			served.maxRunning = uint32(r.uint16())
-			served.last = r.uint32()
+			served.lastServed = r.uint32()
 		}
 		session.draining = r.bool()
 	}
-	if version >= termsSession {
+	if version >= sessionVersionTerms {
 		session.ttl = r.int()
 		session.local = r.bool()
-		session.started = r.tokens()
+		session.startedTokens = r.tokens()
 	}
-	if version >= renewerSession {
+	if version >= sessionVersionRenewer {
 		session.renewer = strings.Clone(r.string())
 	}
 	return session, r.done()
@@ -809,7 +815,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	cold.read(&reader{b: stored.cold})
 	cold.detach()
 	task.setCold(&cold)
-	task.keepJournal(&cold)
+	task.copyJournal(&cold)
 	task.setTimes(stored.state, stored.at)
 	return task, nil
 }
@@ -864,15 +870,15 @@ func DecodeWorker(id uint64, b []byte) (string, error) {
 // appendTags encodes the optional fields of a queue's record: its settings, and then its state.
 func (q *queue) appendTags(b []byte) []byte {
 	b = q.settings.appendTags(b)
-	if q.turns != 0 {
+	if q.lastTurn != 0 {
 		b = append(b, tagTurns)
-		b = appendInt(b, q.turns)
+		b = appendInt(b, q.lastTurn)
 	}
 	if q.limit != 0 {
 		b = append(b, tagLimit)
 		b = appendInt(b, int64(q.limit))
 	}
-	if len(q.history.erased) > 0 {
+	if len(q.history.erasedRanges) > 0 {
 		b = append(b, tagErased)
 		b = q.history.appendErased(b)
 	}
@@ -890,7 +896,7 @@ func (q *queue) appendTags(b []byte) []byte {
 func (q *queue) readTag(tag byte, r *reader) {
 	switch tag {
 	case tagTurns:
-		q.turns = r.int()
+		q.lastTurn = r.int()
 	case tagLimit:
 		q.limit = bucket(r.int())
 	case tagErased:

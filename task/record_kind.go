@@ -156,9 +156,9 @@ var recordKinds = [kindEnd]recordKind{
 			}
 		},
 		rewind: rewinder{
-			phase:  rewindQueues,
-			keys:   (*Machine).queueKeys,
-			record: (*Machine).rewindQueue,
+			phase:         rewindQueues,
+			listKeys:      (*Machine).queueKeys,
+			correctRecord: (*Machine).rewindQueue,
 		},
 		checks: []func(*checker){
 			(*checker).queues,
@@ -204,7 +204,7 @@ var recordKinds = [kindEnd]recordKind{
 	KindRequest: {
 		load:   (*Loader).request,
 		encode: encodeRequest,
-		next:   func(m *Machine) (Time, bool) { return m.requests.next() },
+		next:   func(m *Machine) (Time, bool) { return m.requests.nextExpiry() },
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Finished: uint64(m.requests.bytes)}
 		},
@@ -225,9 +225,9 @@ var recordKinds = [kindEnd]recordKind{
 			return Footprint{UniqueKeys: uint64(keys*uniqueFootprint + alarms*alarmFootprint)}
 		},
 		rewind: rewinder{
-			phase:  rewindWindows,
-			keys:   (*Machine).endedWindows,
-			record: (*Machine).rewindWindow,
+			phase:         rewindWindows,
+			listKeys:      (*Machine).endedWindows,
+			correctRecord: (*Machine).rewindWindow,
 		},
 		checks: []func(*checker){(*checker).unique},
 	},
@@ -240,9 +240,9 @@ var recordKinds = [kindEnd]recordKind{
 		next:   nextWake, // also for the rate limits of queues
 		expire: (*Machine).stepWakes,
 		rewind: rewinder{
-			phase:  rewindKeys,
-			keys:   (*Machine).rateLimitedKeys,
-			record: (*Machine).rewindFairKey,
+			phase:         rewindKeys,
+			listKeys:      (*Machine).rateLimitedKeys,
+			correctRecord: (*Machine).rewindFairKey,
 		},
 		checks: []func(*checker){(*checker).fairKeys},
 	},
@@ -281,7 +281,7 @@ var recordKinds = [kindEnd]recordKind{
 		},
 		busy: func(m *Machine) bool { return len(m.schedules.wakes) > 0 },
 		footprint: func(m *Machine) Footprint {
-			return Footprint{Schedules: uint64(m.schedules.runs * runFootprint)}
+			return Footprint{Schedules: uint64(m.schedules.runCount * runFootprint)}
 		},
 		rewind: rewinder{
 			phase: rewindSchedules,
@@ -301,7 +301,7 @@ var recordKinds = [kindEnd]recordKind{
 
 	KindOperation: {
 		load: func(l *Loader, key, value []byte) error {
-			return l.operation(storedID(key), value)
+			return l.loadOperation(storedID(key), value)
 		},
 		encode: encodeOperation,
 		hashes: func(m *Machine) *hashSum { return &m.operations.hashes },
@@ -392,9 +392,9 @@ var recordKinds = [kindEnd]recordKind{
 	},
 
 	KindAudit: { // encodeRest saves the new records
-		load:   func(l *Loader, key, value []byte) error { return l.audit(storedID(key), value) },
+		load:   func(l *Loader, key, value []byte) error { return l.loadAudit(storedID(key), value) },
 		hash:   func(m *Machine) uint64 { return m.audit.hash(m) },
-		next:   func(m *Machine) (Time, bool) { return m.audit.next() },
+		next:   func(m *Machine) (Time, bool) { return m.audit.nextExpiry() },
 		checks: []func(*checker){(*checker).audit},
 	},
 
@@ -422,10 +422,10 @@ var recordKinds = [kindEnd]recordKind{
 		},
 		rewind: rewinder{
 			phase: rewindKeys,
-			keys: func(m *Machine) []uniqueKey {
+			listKeys: func(m *Machine) []uniqueKey {
 				return slices.Collect(maps.Keys(m.holds.byStored))
 			},
-			record: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
+			correctRecord: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
 		},
 		checks: []func(*checker){(*checker).holds},
 	},
@@ -447,10 +447,10 @@ var recordKinds = [kindEnd]recordKind{
 		},
 		rewind: rewinder{
 			phase: rewindKeys,
-			keys: func(m *Machine) []uniqueKey {
+			listKeys: func(m *Machine) []uniqueKey {
 				return slices.Collect(maps.Keys(m.breakers.byStored))
 			},
-			record: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
+			correctRecord: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
 		},
 		checks: []func(*checker){(*checker).breakers},
 	},

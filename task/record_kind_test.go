@@ -20,7 +20,7 @@ func TestEveryKindHasAConsistentRow(t *testing.T) {
 			t.Errorf("kind %d expires, but no Tick is due for it", kind)
 		case k.expire != nil && r.phase == notRewinding:
 			t.Errorf("kind %d expires, but a rewind does not correct its times", kind)
-		case (r.keys != nil) != (r.record != nil), b2i(r.step != nil)+b2i(r.keys != nil) != b2i(r.phase != notRewinding):
+		case (r.listKeys != nil) != (r.correctRecord != nil), b2i(r.step != nil)+b2i(r.listKeys != nil) != b2i(r.phase != notRewinding):
 			t.Errorf("kind %d needs a phase with either step, or keys and record", kind)
 		}
 		rewinders[r.phase]++

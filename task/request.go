@@ -28,6 +28,15 @@ const (
 
 // requestLog holds the responses to requests with a request ID, in order of arrival. Each response
 // has a sequence number, which is its key in the state file.
+//
+// For example, with first = 5, firstUnsaved = 8 and five entries:
+//
+//	1 to 4   dropped
+//	5 to 7   in memory, and in the state file or in the checkpoint that is being written
+//	8 and 9  only in memory
+//
+// Dropping response 5 adds it to toDelete. Response 8 needs no deletion if it is dropped before the
+// next checkpoint.
 type requestLog struct {
 	byID    map[string]uint64    // the sequence of each response, by requestEntry.id
 	entries series[requestEntry] // in order of arrival
@@ -35,11 +44,11 @@ type requestLog struct {
 	bytes   int                  // estimated memory of the entries
 	limit   int                  // the maximum number of entries: maxRequests, except in tests
 
-	// saved is the lowest sequence that is neither in the state file nor in a checkpoint that is
-	// being written.
-	saved uint64
-	// deleted has the sequences of dropped responses that must still be deleted from the state file.
-	deleted []uint64
+	// firstUnsaved is the lowest sequence that is neither in the state file nor in a checkpoint
+	// that is being written.
+	firstUnsaved uint64
+	// toDelete has the sequences of dropped responses that must still be deleted from the state file.
+	toDelete []uint64
 
 	evictedUntil Time // time of the newest request that EvictFinished has dropped, or 0
 }
@@ -53,7 +62,7 @@ type requestEntry struct {
 }
 
 func newRequestLog() requestLog {
-	return requestLog{byID: map[string]uint64{}, first: 1, saved: 1, limit: maxRequests}
+	return requestLog{byID: map[string]uint64{}, first: 1, firstUnsaved: 1, limit: maxRequests}
 }
 
 // end returns the sequence of the next request.
@@ -62,8 +71,8 @@ func (l *requestLog) end() uint64 { return l.first + uint64(l.entries.len()) }
 // requestKey returns the key of a recorded response in the state file.
 func requestKey(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
 
-// next returns when the oldest response expires.
-func (l *requestLog) next() (Time, bool) {
+// nextExpiry returns when the oldest response expires.
+func (l *requestLog) nextExpiry() (Time, bool) {
 	if l.entries.len() == 0 {
 		return 0, false
 	}
@@ -76,7 +85,7 @@ func (l *requestLog) add(entry requestEntry) {
 	l.entries.push(entry)
 	l.bytes += entry.size()
 	if l.entries.len() > l.limit {
-		l.drop()
+		l.dropOldest()
 	}
 }
 
@@ -102,13 +111,13 @@ func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	return isFull && since <= log.entries.at(0).at
 }
 
-// drop removes the oldest response.
-func (l *requestLog) drop() {
+// dropOldest removes the oldest response.
+func (l *requestLog) dropOldest() {
 	delete(l.byID, l.entries.at(0).id)
 	l.bytes -= l.entries.at(0).size()
 	l.entries.shift()
-	if l.first < l.saved {
-		l.deleted = append(l.deleted, l.first)
+	if l.first < l.firstUnsaved {
+		l.toDelete = append(l.toDelete, l.first)
 	}
 	l.first++
 }
@@ -116,10 +125,10 @@ func (l *requestLog) drop() {
 // expire drops up to limit responses whose TTL has passed.
 func (l *requestLog) expire(now Time, limit int) {
 	for range limit {
-		if at, ok := l.next(); !ok || at > now {
+		if at, ok := l.nextExpiry(); !ok || at > now {
 			return
 		}
-		l.drop()
+		l.dropOldest()
 	}
 }
 
@@ -142,14 +151,20 @@ func (c *Request) needs(walk *needWalk) { c.Command.needs(walk) }
 
 // apply executes the command, or replays the response that is recorded for its request ID.
 func (c *Request) apply(m *Machine) Result {
-	if entry := m.recorded(c); entry != nil {
+	if entry := m.recordedResponse(c); entry != nil {
 		return m.replayRequest(entry, m.wantResults)
 	}
 
 	result := m.execute(c.Command)
-	if result.Code == ResolveAgain || (m.level >= levelRetryRefusedRequest && result.isRefusal()) {
-		return result // the response is not recorded, so a retry is applied again
+
+	// In these two cases the response is not recorded, so a retry is applied again.
+	if result.Code == ResolveAgain {
+		return result
 	}
+	if m.level >= levelRetryRefusedRequest && result.isRefusal() {
+		return result
+	}
+
 	m.requests.add(requestEntry{
 		id:    c.key(),
 		at:    m.now,
@@ -174,7 +189,7 @@ func (m *Machine) replayRequest(entry *requestEntry, wantResults bool) Result {
 
 	parentResults := map[ID][]byte{}
 	for _, item := range items {
-		if rec := m.stillLeased(item); rec != nil {
+		if rec := m.leasedTaskOf(item); rec != nil {
 			lease := m.leased(rec, parentResults, true /* redelivered */)
 			result.Leased = append(result.Leased, lease)
 		}
@@ -182,15 +197,16 @@ func (m *Machine) replayRequest(entry *requestEntry, wantResults bool) Result {
 	return result
 }
 
-// stillLeased returns the task of an item in the response to a Lease, or nil if that lease has
-// ended. The item's Other is the token.
-func (m *Machine) stillLeased(item Item) *record {
+// leasedTaskOf returns the task of an item in the response to a Lease, or nil if that lease has
+// ended.
+func (m *Machine) leasedTaskOf(item Item) *record {
 	slot := m.index.get(item.ID)
 	if slot == 0 || item.State != Running {
 		return nil
 	}
 	rec := m.tasks.at(slot)
-	if !m.heldUnder(rec, item.Other) {
+	token := item.Other
+	if !m.heldUnder(rec, token) {
 		return nil
 	}
 	return rec
@@ -217,8 +233,8 @@ func (c *Request) appendKey(b []byte) []byte {
 
 func (c *Request) key() string { return string(c.appendKey(make([]byte, 0, requestKeyBuffer))) }
 
-// recorded returns the response that the request would replay, or nil.
-func (m *Machine) recorded(request *Request) *requestEntry {
+// recordedResponse returns the response that the request would replay, or nil.
+func (m *Machine) recordedResponse(request *Request) *requestEntry {
 	log := &m.requests
 	key := request.appendKey(make([]byte, 0, requestKeyBuffer))
 	if sequence, ok := log.byID[string(key)]; ok {
@@ -243,17 +259,17 @@ func (m *Machine) sharedWithOtherSession(request *Request) bool {
 		return false
 	}
 	return slices.ContainsFunc(m.SharedResponse(request.ID), func(item Item) bool {
-		rec := m.stillLeased(item)
+		rec := m.leasedTaskOf(item)
 		return rec != nil && m.sessions.all[rec.owner].id != lease.Session
 	})
 }
 
 // HasResponse reports whether the request would be replayed instead of applied.
-func (m *Machine) HasResponse(request *Request) bool { return m.recorded(request) != nil }
+func (m *Machine) HasResponse(request *Request) bool { return m.recordedResponse(request) != nil }
 
 // RecordedItems returns the items of the response that the request would replay, if there is one.
 func (m *Machine) RecordedItems(request *Request) []Item {
-	if entry := m.recorded(request); entry != nil {
+	if entry := m.recordedResponse(request); entry != nil {
 		return m.replayRequest(entry, false /* wantResults */).Items
 	}
 	return nil

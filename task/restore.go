@@ -18,7 +18,13 @@ import (
 //  3. ResumeCluster ends the Suspension.
 //
 // A log entry names the timeline in which it was proposed, so an entry from before the restore is
-// never applied to the restored state (checkTimeline).
+// never applied to the restored state (checkTimeline). For example:
+//
+//	log entry           proposed in   state is in   result
+//	Enqueue             timeline 0    timeline 0    applied, and then replaced by the image
+//	InstallImage of 7   timeline 0    timeline 0    the state switches to timeline 7
+//	Cancel              timeline 0    timeline 7    ErrRestored
+//	ResumeCluster       timeline 7    timeline 7    applied
 
 // Timeline is a period of a cluster's history. The first begins with the cluster, and each restore
 // begins a new one. Entries of the parent timeline after the restore point are not part of the new
@@ -57,10 +63,10 @@ type Restoration struct {
 	Why string // reason for the suspension; at most 1 KiB
 }
 
-// timelineImports gives each timeline its own range of import counts: a restore sets the count to
-// the timeline's ID, shifted left by this many bits. An import that was prepared in another
+// timelineImportShift gives each timeline its own range of import counts: a restore sets the count
+// to the timeline's ID, shifted left by this many bits. An import that was prepared in another
 // timeline then has a count that does not match, and is stale.
-const timelineImports = 32
+const timelineImportShift = 32
 
 // PrepareRestore starts a new timeline from the state of a backup. It is not a command: it changes
 // a machine that is not yet part of a cluster, and the caller then writes the changes as a normal
@@ -99,7 +105,7 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 	// before the restore. Advance the counters so that no value is issued twice, and drop the
 	// producers and sessions.
 	m.raiseCounters(params.Counters, params.Now)
-	m.imports.count = m.timeline.ID << timelineImports
+	m.imports.count = m.timeline.ID << timelineImportShift
 	m.dirty.markID(KindImport, 0)
 
 	for _, producer := range m.producers { // map order does not matter, because all are dropped
@@ -145,7 +151,8 @@ func (*InstallImage) creates() creation { return creation{} }
 func (*InstallImage) needs(*needWalk)   {}
 
 func (c *InstallImage) level() uint32 {
-	if c.Adopt.Sequence != 0 {
+	adopts := c.Adopt.Sequence != 0
+	if adopts {
 		return levelAdoption
 	}
 	return LevelFeatures
@@ -266,7 +273,7 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = m.timeRewind.append(b)
 	}
 
-	if m.suspended() {
+	if m.isClusterSuspended() {
 		b = append(b, tagSuspension)
 		b = appendInt(b, m.suspension.Since)
 		b = appendBytes(b, m.suspension.Why)
@@ -368,13 +375,13 @@ type Adoption struct {
 // backup, has not been restored before, and either has no tokens or has never had a task. Any other
 // cluster keeps its own tokens, which are more recent than the backup's.
 func (m *Machine) Adopts(backup *Machine) Adoption {
-	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
+	last := Adoption{Sequence: backup.audit.nextSequence() - 1, Hash: backup.audit.lastHash}
 	if m.level < levelAdoption || last.Sequence == 0 {
 		return Adoption{}
 	}
 
 	restored := m.timeline.ID != 0
-	trimmedAudit := m.audit.first > 1
+	trimmedAudit := m.audit.firstSequence > 1
 	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
 	if restored || trimmedAudit || inUse {
 		return Adoption{}
@@ -454,9 +461,9 @@ type Suspension struct {
 type ResumeCluster struct{}
 
 // Suspended returns the current suspension, or false if the cluster is not suspended.
-func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.suspended() }
+func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.isClusterSuspended() }
 
-func (m *Machine) suspended() bool { return m.suspension.Since != 0 }
+func (m *Machine) isClusterSuspended() bool { return m.suspension.Since != 0 }
 
 func (m *Machine) suspend(since Time, why string) {
 	m.suspension = Suspension{
@@ -469,12 +476,12 @@ func (*ResumeCluster) opcode() opcode         { return opResumeCluster }
 func (*ResumeCluster) level() uint32          { return LevelFeatures }
 func (*ResumeCluster) creates() creation      { return creation{} }
 func (*ResumeCluster) needs(*needWalk)        {}
-func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.suspended() }
+func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.isClusterSuspended() }
 
 // apply ends the suspension, announces the queues with pending tasks and applies the overdue
 // retention.
 func (*ResumeCluster) apply(m *Machine) Result {
-	if !m.suspended() {
+	if !m.isClusterSuspended() {
 		return Result{Items: []Item{{}}}
 	}
 
@@ -483,7 +490,7 @@ func (*ResumeCluster) apply(m *Machine) Result {
 		if queue.live[Pending] > 0 {
 			m.announce(queue)
 		}
-		m.retain(queue)
+		m.enforceRetention(queue)
 	}
 	return Result{Items: []Item{{Other: 1}}}
 }

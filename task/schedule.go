@@ -41,21 +41,23 @@ type schedule struct {
 	queued occurrence // tick that waits for earlier tasks; its nominal time is 0 if there is none
 	live   []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
 
-	// early has the ticks that were handled while the state time was ahead of the real time, before
-	// it was set back. They are skipped when their time comes again.
-	early tickRanges
+	// earlyTicks has the ticks that were handled while the state time was ahead of the real time,
+	// before it was set back. They are skipped when their time comes again.
+	earlyTicks tickRanges
 
-	// gaps has the periods in which the schedule was paused while a quota was delaying its ticks. The
-	// delayed ticks still fire later, but those within a gap must not; see schedule_delay.go.
-	gaps tickRanges
+	// pauseGaps has the periods in which the schedule was paused while a quota was delaying its
+	// ticks. The delayed ticks still fire later, but those within a gap must not; see
+	// schedule_delay.go.
+	pauseGaps tickRanges
 
 	progress scheduleProgress // counts toward MaxRuns and MaxFailures, and says whether it has ended
 	ledger   ledger           // what became of the recent ticks
 	runs     runLog           // how the recent runs ended
 	notes    ScheduleNotes    // who paused the schedule or acknowledged its problems
 
-	// acknowledged has the runs that were being retried at the last acknowledgement, by ascending ID.
-	acknowledged []ID
+	// acknowledgedRuns has the runs that were being retried at the last acknowledgement, by
+	// ascending ID.
+	acknowledgedRuns []ID
 
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0
@@ -73,7 +75,7 @@ type schedules struct {
 	bytes  int  // total size of the definitions
 
 	ledgerBlocks int // blocks in the ledgers of all schedules
-	runs         int // recorded runs of all schedules
+	runCount     int // recorded runs of all schedules
 
 	hashes hashSum
 }
@@ -82,26 +84,26 @@ func newSchedules() schedules {
 	return schedules{byName: map[string]*schedule{}, byID: map[ID]*schedule{}}
 }
 
-// place returns the position of a name in sorted, and whether a schedule has that name.
-func (x *schedules) place(name string) (int, bool) {
+// search returns the position of a name in sorted, and whether a schedule has that name.
+func (x *schedules) search(name string) (int, bool) {
 	return slices.BinarySearchFunc(x.sorted, name, func(s *schedule, name string) int {
 		return strings.Compare(s.name, name)
 	})
 }
 
 func (x *schedules) add(schedule *schedule) {
-	i, _ := x.place(schedule.name)
+	i, _ := x.search(schedule.name)
 	x.sorted = slices.Insert(x.sorted, i, schedule)
 	x.byName[schedule.name] = schedule
 	x.byID[schedule.id] = schedule
 }
 
 func (x *schedules) remove(schedule *schedule) {
-	i, _ := x.place(schedule.name)
+	i, _ := x.search(schedule.name)
 	x.sorted = slices.Delete(x.sorted, i, i+1)
 	delete(x.byName, schedule.name)
 	delete(x.byID, schedule.id)
-	x.arm(schedule, 0, 0)
+	x.setNextTick(schedule, 0 /* next */, 0 /* due */)
 	x.hashes.drop(schedule)
 }
 
@@ -112,18 +114,19 @@ func (x *schedules) wake(id ID) {
 	}
 }
 
-// startable reports whether a schedule has a queued tick that can fire now.
-func (m *Machine) startable(schedule *schedule) bool {
-	if schedule.queued.nominal == 0 || m.heldByPause(schedule, schedule.queued) {
+// canFireQueuedTick reports whether a schedule has a queued tick that can fire now.
+func (m *Machine) canFireQueuedTick(schedule *schedule) bool {
+	hasQueuedTick := schedule.queued.nominal != 0
+	if !hasQueuedTick || m.isHeldByPause(schedule, schedule.queued) {
 		return false
 	}
 	overlap := schedule.policy.Overlap
 	return len(schedule.live) == 0 || overlap == OverlapAllow || overlap == OverlapReplaceWaiting
 }
 
-// heldByPause reports whether a tick must wait because its schedule is paused. From
+// isHeldByPause reports whether a tick must wait because its schedule is paused. From
 // levelTriggerWhilePaused on, manual triggers do not wait.
-func (m *Machine) heldByPause(schedule *schedule, tick occurrence) bool {
+func (m *Machine) isHeldByPause(schedule *schedule, tick occurrence) bool {
 	return schedule.paused && (tick.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
@@ -132,7 +135,7 @@ func (m *Machine) heldByPause(schedule *schedule, tick occurrence) bool {
 // with the others.
 func (m *Machine) wakeStartable() {
 	for _, schedule := range m.schedules.sorted {
-		if m.startable(schedule) {
+		if m.canFireQueuedTick(schedule) {
 			m.schedules.wake(schedule.id)
 		}
 	}
@@ -168,9 +171,9 @@ func (m *Machine) touchDefinition(schedule *schedule) {
 	m.touchSchedule(schedule)
 }
 
-// arm sets the nominal time and the due time of a schedule's next tick, and updates the heap of due
-// schedules. It clears the tick if next is 0.
-func (x *schedules) arm(schedule *schedule, next, due Time) {
+// setNextTick sets the nominal time and the due time of a schedule's next tick, and updates the
+// heap of due schedules. It clears the tick if next is 0.
+func (x *schedules) setNextTick(schedule *schedule, next, due Time) {
 	schedule.next = next
 	schedule.due = max(due, next)
 
@@ -214,21 +217,21 @@ func (c *PutSchedule) valid() bool {
 
 	policy := &c.Policy
 	validCounts := policy.CatchUp <= MaxCatchUp && policy.Ledger <= MaxScheduleLedger
-	validTimes := policy.Grace >= 0 && policy.Deadline >= 0 && wholeSeconds(c.Next)
+	validTimes := policy.Grace >= 0 && policy.Deadline >= 0 && isNominalTime(c.Next)
 
 	return validName && validSpec &&
 		c.Template.isTemplate() && (c.Group == nil || c.Group.valid()) &&
 		validCounts && validTimes
 }
 
-// wholeSeconds reports whether t is valid as a nominal time.
-func wholeSeconds(t Time) bool { return t >= 0 && t%second == 0 }
+// isNominalTime reports whether t is valid as a nominal time.
+func isNominalTime(t Time) bool { return t >= 0 && t%second == 0 }
 
 // PutSchedule implements Command.
 
 func (*PutSchedule) opcode() opcode         { return opPutSchedule }
 func (*PutSchedule) creates() creation      { return creation{} }
-func (c *PutSchedule) needs(walk *needWalk) { walk.schedule(c) }
+func (c *PutSchedule) needs(walk *needWalk) { walk.yieldSchedule(c) }
 
 func (c *PutSchedule) apply(m *Machine) Result {
 	if !c.valid() {
@@ -279,7 +282,7 @@ func (c *PutSchedule) apply(m *Machine) Result {
 	if stored.policy.Overlap != oldOverlap {
 		m.reapplyOverlapPolicy(stored)
 	}
-	if m.startable(stored) {
+	if m.canFireQueuedTick(stored) {
 		m.schedules.wake(stored.id)
 	}
 	return Result{Items: []Item{{ID: stored.id, Other: stored.revision}}}
@@ -288,7 +291,11 @@ func (c *PutSchedule) apply(m *Machine) Result {
 // redefine stores the command's definition in a schedule, and resets the schedule's progress if the
 // definition has changed. It reports whether the schedule keeps its ticks, which it does unless it
 // is new, has a new spec, or restarts after it has ended.
-func (c *PutSchedule) redefine(schedule *schedule, existed bool, template []byte) (keepsTicks bool) {
+func (c *PutSchedule) redefine(
+	schedule *schedule,
+	existed bool,
+	template []byte,
+) (keepsTicks bool) {
 	policy := c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
 	groupSize := 0
@@ -326,15 +333,15 @@ func (c *PutSchedule) updateNextTick(m *Machine, schedule *schedule, keepsTicks 
 		m.pauseTicks(schedule)
 
 	case schedule.paused:
-		schedule.gaps = nil
+		schedule.pauseGaps = nil
 		m.resolveDueTick(schedule, 0 /* next */, 0 /* offset */)
-		m.schedules.arm(schedule, 0 /* next */, 0 /* due */)
+		m.schedules.setNextTick(schedule, 0 /* next */, 0 /* due */)
 
 	case !keepsTicks:
-		schedule.gaps = nil
+		schedule.pauseGaps = nil
 		m.resolveDueTick(schedule, c.Next, c.Offset)
 		if schedule.progress.ended == NotEnded { // firing the due tick may have ended it
-			m.schedules.arm(schedule, c.Next, c.Due)
+			m.schedules.setNextTick(schedule, c.Next, c.Due)
 		}
 	}
 }
@@ -349,11 +356,10 @@ func (m *Machine) HasSchedule(c *PutSchedule) bool {
 
 	policy := c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
-	return stored.spec == c.Spec &&
-		stored.policy == policy &&
-		(stored.paused || !c.Paused) &&
-		(stored.groupSize > 0) == (c.Group != nil) &&
-		bytes.Equal(stored.template, c.appendTemplate(nil))
+	keepsPauseState := stored.paused || !c.Paused
+	sameTemplateKind := (stored.groupSize > 0) == (c.Group != nil)
+	return stored.spec == c.Spec && stored.policy == policy && keepsPauseState &&
+		sameTemplateKind && bytes.Equal(stored.template, c.appendTemplate(nil))
 }
 
 // DeleteSchedule implements Command.
@@ -373,7 +379,7 @@ func (c *DeleteSchedule) apply(m *Machine) Result {
 	m.meter.noteItem(KindSchedule, uint64(stored.id))
 	m.schedules.bytes -= stored.size()
 	m.schedules.ledgerBlocks -= len(stored.ledger.blocks)
-	m.schedules.runs -= len(stored.runs.ended)
+	m.schedules.runCount -= len(stored.runs.ended)
 
 	// Marking a record that no longer exists makes the next checkpoint delete it.
 	m.dirty.markID(KindSchedule, uint64(stored.id))
@@ -413,7 +419,7 @@ func (c *SetSchedulePaused) apply(m *Machine) Result {
 	switch {
 	case !ok:
 		return Result{Code: NoSuchSchedule}
-	case !wholeSeconds(c.Next):
+	case !isNominalTime(c.Next):
 		return Result{Code: Invalid}
 	case c.Revision != 0 && c.Revision != stored.revision:
 		return Result{Code: ResolveAgain}
@@ -445,7 +451,7 @@ func (c *SetSchedulePaused) apply(m *Machine) Result {
 	if stored.policy.Overlap == OverlapTerminate && !stored.paused {
 		m.reapplyOverlapPolicy(stored)
 	}
-	if m.startable(stored) {
+	if m.canFireQueuedTick(stored) {
 		m.schedules.wake(stored.id)
 	}
 	return Result{}

@@ -192,7 +192,7 @@ const (
 func (c *PutSchedule) level() uint32 {
 	level := max(c.termsLevel(), c.Template.level())
 	if group := c.Group; group != nil {
-		level = max(level, levelOf(group.Tasks))
+		level = max(level, levelOfTasks(group.Tasks))
 		for _, callback := range group.Callbacks {
 			level = max(level, callback.level())
 		}

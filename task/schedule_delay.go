@@ -6,35 +6,35 @@ package task
 
 // pauseTicks clears a schedule's next tick. It keeps the ticks that a quota has delayed for resumeTicks.
 func (m *Machine) pauseTicks(s *schedule) {
-	delayed := s.next <= m.now && s.due > s.next+s.spec.Jitter || len(s.gaps) > 0
+	delayed := s.next <= m.now && s.due > s.next+s.spec.Jitter || len(s.pauseGaps) > 0
 	switch {
 	case s.next == 0 || !delayed || m.level < LevelQuotaDelays:
 		m.resolveDueTick(s, 0, 0)
-	case len(s.gaps) == maxTickRanges:
-		s.gaps[maxTickRanges-1].last = s.next
+	case len(s.pauseGaps) == maxTickRanges:
+		s.pauseGaps[maxTickRanges-1].last = s.next
 	default:
-		s.gaps = append(s.gaps, tickRange{m.now, s.next})
+		s.pauseGaps = append(s.pauseGaps, tickRange{m.now, s.next})
 	}
-	m.schedules.arm(s, 0, 0)
+	m.schedules.setNextTick(s, 0, 0)
 }
 
 // resumeTicks continues a schedule with its delayed ticks, and then with next.
 func (m *Machine) resumeTicks(s *schedule, next, due Time) {
-	if n := len(s.gaps); n > 0 {
-		next, s.gaps[n-1].last = s.gaps[n-1].last, next
+	if n := len(s.pauseGaps); n > 0 {
+		next, s.pauseGaps[n-1].last = s.pauseGaps[n-1].last, next
 		due = m.now + 1
 	}
-	m.schedules.arm(s, next, due)
+	m.schedules.setNextTick(s, next, due)
 }
 
 // skipGaps moves a schedule's next tick past the pauses that it has reached. It makes the new tick due slightly late, so that the
 // leader treats it as delayed too.
 func (m *Machine) skipGaps(s *schedule) {
-	for ; len(s.gaps) > 0 && (s.next == 0 || s.next > s.gaps[0].first); s.gaps = s.gaps[1:] {
-		if end := s.gaps[0].last; end == 0 {
-			m.schedules.arm(s, 0, 0)
+	for ; len(s.pauseGaps) > 0 && (s.next == 0 || s.next > s.pauseGaps[0].first); s.pauseGaps = s.pauseGaps[1:] {
+		if end := s.pauseGaps[0].last; end == 0 {
+			m.schedules.setNextTick(s, 0, 0)
 		} else if s.next != 0 && s.next < end {
-			m.schedules.arm(s, end, max(end, m.now)+1)
+			m.schedules.setNextTick(s, end, max(end, m.now)+1)
 		}
 	}
 }

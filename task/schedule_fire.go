@@ -30,7 +30,7 @@ func (c *FireSchedules) level() uint32 {
 
 func (c *FireSchedules) needs(w *needWalk) {
 	for i := range c.Ticks {
-		w.tick(&c.Ticks[i])
+		w.yieldTick(&c.Ticks[i])
 	}
 }
 
@@ -53,9 +53,9 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		last = t.Last
 	}
 	switch {
-	case m.suspended(), s.next == 0 || s.next != t.Nominal || s.revision != t.Revision || s.due > m.now:
+	case m.isClusterSuspended(), s.next == 0 || s.next != t.Nominal || s.revision != t.Revision || s.due > m.now:
 		return Item{Code: WrongState}
-	case !wholeSeconds(t.Next) || t.Next != 0 && t.Next <= last || last < t.Nominal || !wholeSeconds(last):
+	case !isNominalTime(t.Next) || t.Next != 0 && t.Next <= last || last < t.Nominal || !isNominalTime(last):
 		return Item{Code: Invalid}
 	case t.Missed > 0 && m.now-last <= s.policy.Grace:
 		return Item{Code: WrongState}
@@ -63,7 +63,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{Code: WrongState}
 	}
 	o := occurrence{nominal: s.next, due: s.due, origin: FromTick, offset: t.Offset}
-	m.schedules.arm(s, t.Next, t.Due)
+	m.schedules.setNextTick(s, t.Next, t.Due)
 	defer m.skipGaps(s)
 	m.touchSchedule(s)
 	late := m.now - o.due
@@ -72,13 +72,13 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{}
 	}
 	m.budget -= m.fireCost(s)
-	if s.early.has(o.nominal) {
+	if s.earlyTicks.has(o.nominal) {
 		m.skip(s, o, Item{Code: TickRanEarly})
 		return Item{}
 	}
 	if t.OverQuota && m.level >= LevelQuotaDelays {
 		// Several tries per interval let the schedule catch up. The leader applies the misfire policy to the original due time.
-		m.schedules.arm(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
+		m.schedules.setNextTick(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
 		return Item{Code: QuotaExceeded}
 	}
 	if t.OverQuota {
@@ -107,7 +107,7 @@ func (s *schedule) makeCost() int { return 2 * max(s.groupSize, 1) }
 func (*TriggerSchedule) opcode() opcode      { return opTriggerSchedule }
 func (c *TriggerSchedule) level() uint32     { return tickLevel(c.Offset != 0) }
 func (*TriggerSchedule) creates() creation   { return creation{} }
-func (c *TriggerSchedule) needs(w *needWalk) { w.yield(w.ticks(c.Name, 1)) }
+func (c *TriggerSchedule) needs(w *needWalk) { w.yield(w.needOfTicks(c.Name, 1)) }
 
 func (c *TriggerSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
@@ -118,17 +118,19 @@ func (c *TriggerSchedule) apply(m *Machine) Result {
 	return Result{Items: []Item{m.applyOverlapPolicy(s, o)}}
 }
 
-func (*BackfillSchedule) opcode() opcode      { return opBackfillSchedule }
-func (c *BackfillSchedule) level() uint32     { return tickLevel(len(c.Offsets) > 0) }
-func (*BackfillSchedule) creates() creation   { return creation{} }
-func (c *BackfillSchedule) needs(w *needWalk) { w.yield(w.ticks(c.Name, uint64(len(c.Nominals)))) }
+func (*BackfillSchedule) opcode() opcode    { return opBackfillSchedule }
+func (c *BackfillSchedule) level() uint32   { return tickLevel(len(c.Offsets) > 0) }
+func (*BackfillSchedule) creates() creation { return creation{} }
+func (c *BackfillSchedule) needs(w *needWalk) {
+	w.yield(w.needOfTicks(c.Name, uint64(len(c.Nominals))))
+}
 
 func (c *BackfillSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	if len(c.Nominals) > MaxBackfill || len(c.Nominals)*s.groupSize > MaxBackfillTasks || slices.ContainsFunc(c.Nominals, func(n Time) bool { return !wholeSeconds(n) }) {
+	if len(c.Nominals) > MaxBackfill || len(c.Nominals)*s.groupSize > MaxBackfillTasks || slices.ContainsFunc(c.Nominals, func(n Time) bool { return !isNominalTime(n) }) {
 		return Result{Code: Invalid}
 	}
 	items := make([]Item, len(c.Nominals))
@@ -147,7 +149,7 @@ func (c *BackfillSchedule) offset(i int) ZoneOffset {
 
 // applyOverlapPolicy fires, queues or skips a tick according to the overlap policy.
 func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
-	if len(s.live) == 0 && (s.queued.nominal == 0 || m.heldByPause(s, s.queued) && !m.heldByPause(s, o)) {
+	if len(s.live) == 0 && (s.queued.nominal == 0 || m.isHeldByPause(s, s.queued) && !m.isHeldByPause(s, o)) {
 		return m.makeTask(s, o)
 	}
 	if s.policy.Overlap == OverlapReplaceWaiting {
@@ -234,7 +236,7 @@ func (m *Machine) skip(s *schedule, o occurrence, why Item) Item {
 
 // leaveSchedule updates a task's schedule, if it has one, when the task ends in state to.
 func (m *Machine) leaveSchedule(r *record, to State) {
-	if r.flags&flagScheduled == 0 {
+	if r.flags&flagFromSchedule == 0 {
 		if r.flags&flagBatch != 0 && m.level >= LevelScheduleHealth {
 			m.leaveBatchRun(m.batches.byID[m.batchOf(r)])
 		}
@@ -262,7 +264,7 @@ func (m *Machine) endRun(s *schedule, i int, as State) {
 	m.countEnd(s, as)
 	s.live = slices.Delete(s.live, i, i+1)
 	m.touchSchedule(s)
-	if m.startable(s) {
+	if m.canFireQueuedTick(s) {
 		m.schedules.wake(s.id)
 	}
 }
@@ -274,7 +276,7 @@ func (m *Machine) stepSchedules() {
 		id := x.wakes[0]
 		x.wakes = x.wakes[1:]
 		s, ok := x.byID[id]
-		if !ok || !m.startable(s) {
+		if !ok || !m.canFireQueuedTick(s) {
 			continue
 		}
 		if s.groupSize > 0 && m.budget < min(s.makeCost(), m.bounds.transitions) {
@@ -383,8 +385,8 @@ func (m *Machine) countEnd(s *schedule, to State) {
 }
 
 func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
-	s.progress.ended, s.gaps = why, nil
-	m.schedules.arm(s, 0, 0)
+	s.progress.ended, s.pauseGaps = why, nil
+	m.schedules.setNextTick(s, 0, 0)
 	if q := s.queued; q.nominal != 0 && q.origin == FromTick {
 		s.queued = occurrence{}
 		m.skip(s, q, Item{Code: ScheduleEnded})
@@ -400,13 +402,13 @@ func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 		return
 	}
 	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick, offset: offset}
-	m.schedules.arm(s, 0, 0)
+	m.schedules.setNextTick(s, 0, 0)
 	switch late := m.now - o.due; {
 	case s.paused:
 		m.skip(s, o, Item{Code: SchedulePaused})
-	case s.early.has(o.nominal):
+	case s.earlyTicks.has(o.nominal):
 		m.skip(s, o, Item{Code: TickRanEarly})
-	case m.suspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
+	case m.isClusterSuspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
 		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
 	default:
 		m.applyOverlapPolicy(s, o)

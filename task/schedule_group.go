@@ -172,11 +172,11 @@ func refusalOf(r Result) Item {
 // wouldAcceptGroup reports whether a tick's workflow or batch would be accepted if the schedule's tasks had ended.
 func (m *Machine) wouldAcceptGroup(s *schedule, o occurrence) bool {
 	check := newGraphCheck()
-	check.ending = s
+	check.endingSchedule = s
 	for _, i := range m.liveTasks(s) {
 		r := m.tasks.at(i)
-		l := check.added[m.queueOf(r).name]
-		check.added[m.queueOf(r).name] = quotaUsage{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
+		l := check.addedUsage[m.queueOf(r).name]
+		check.addedUsage[m.queueOf(r).name] = quotaUsage{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
 	}
 	return m.checkGraph(&check, s.groupAt(o).Tasks).Code == OK
 }
@@ -286,7 +286,7 @@ func (m *Machine) isRun(id ID) bool {
 		return !ended
 	}
 	i := m.index.get(id)
-	return i != 0 && m.tasks.at(i).flags&flagScheduled != 0 && m.tasks.at(i).state != DeadLetter
+	return i != 0 && m.tasks.at(i).flags&flagFromSchedule != 0 && m.tasks.at(i).state != DeadLetter
 }
 
 // supersede cancels a task in favor of a later tick of its schedule, and marks its workflow or batch as cancelled.

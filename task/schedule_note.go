@@ -51,7 +51,7 @@ func (m *Machine) ScheduleNotes(name string) ScheduleNotes {
 // acknowledged. The acknowledgement then covers the run's further failed attempts.
 func (m *Machine) RetriesAcknowledged(name string, run ID) bool {
 	s, ok := m.schedules.byName[name]
-	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledged, run)
+	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledgedRuns, run)
 }
 
 // retriedRuns returns a schedule's recent runs that are being retried, and have not failed after
@@ -120,7 +120,7 @@ func (c *AcknowledgeSchedule) apply(m *Machine) Result {
 	schedule.notes.Acknowledgement = m.operatorNote()
 	schedule.notes.Through = through
 	if m.level >= levelAcknowledgedRuns {
-		schedule.acknowledged = m.retriedRuns(schedule, through)
+		schedule.acknowledgedRuns = m.retriedRuns(schedule, through)
 	}
 	m.touchSchedule(schedule)
 	return Result{}

@@ -17,7 +17,7 @@ type replacement struct {
 func (p replacement) applies(o occurrence) bool {
 	m, s := p.m, p.s
 	keeps := func(id ID) bool { return p.keeps(id, o.origin) }
-	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.heldByPause(s, o) &&
+	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.isHeldByPause(s, o) &&
 		!slices.ContainsFunc(s.live, keeps) && m.wouldAccept(s, o)
 }
 
@@ -70,7 +70,7 @@ func (p replacement) isOutdated(r *record, template *NewTask) bool {
 // serve reports whether a session serves a queue, and whether one of those takes a kind. Draining sessions count.
 func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
 	for _, s := range t.all {
-		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || q.wild && MatchQueue(q.name, queue) }) {
+		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || q.isPattern && MatchQueue(q.name, queue) }) {
 			served = true
 			if s.takes(kind) {
 				return true, true
@@ -83,7 +83,7 @@ func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
 // forgetUnreached is called for a lease whose session ends. The lease may have reached its handler, so a run's earlier Unreached must not
 // get it replaced.
 func (m *Machine) forgetUnreached(s slot, r *record) {
-	if m.level >= levelTickReplacesOutdated && r.flags&flagScheduled != 0 {
+	if m.level >= levelTickReplacesOutdated && r.flags&flagFromSchedule != 0 {
 		m.noteUnreached(s, r, &Outcome{Kind: OutcomeRelease})
 	}
 }

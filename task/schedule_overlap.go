@@ -12,7 +12,7 @@ func (m *Machine) reapplyOverlapPolicy(s *schedule) {
 	}
 	switch s.policy.Overlap {
 	case OverlapTerminate:
-		if m.heldByPause(s, s.queued) {
+		if m.isHeldByPause(s, s.queued) {
 			return
 		}
 	case OverlapSkip:
@@ -67,7 +67,7 @@ func (m *Machine) fireAndReplaceWaiting(s *schedule, o occurrence) Item {
 			continue
 		}
 		i := m.index.get(id)
-		if r := m.tasks.at(i); !m.inProgress(r) && m.tasks.extra(r).attempt == 0 {
+		if r := m.tasks.at(i); !m.isInProgress(r) && m.tasks.extra(r).attempt == 0 {
 			m.supersede(i, r)
 		}
 	}
@@ -125,7 +125,7 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 			leaves(m.tasks.at(victim))
 		}
 	}
-	return q.admitsAfter(gone, len(t.Payload))
+	return q.admitsAfterFreeing(gone, len(t.Payload))
 }
 
 // cancelThenFire implements OverlapCancel. It cancels the schedule's waiting tasks, asks the workers of its running tasks to stop, and
@@ -147,7 +147,7 @@ func (m *Machine) cancelThenFire(s *schedule, o occurrence) Item {
 // isStopping reports whether a running task has been asked to stop because a tick is queued after it. This is derived from the schedule, so
 // the request lapses when the overlap policy changes or the schedule is deleted.
 func (m *Machine) isStopping(r *record) bool {
-	if r.flags&flagScheduled == 0 || r.state != Running {
+	if r.flags&flagFromSchedule == 0 || r.state != Running {
 		return false
 	}
 	s := m.schedules.byName[m.coldOf(r).tick.schedule]
@@ -166,8 +166,8 @@ func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 		m.supersede(s, r)
 	case m.sweeping() && m.isBeingCancelled(r):
 		m.toFinished(s, r, Cancelled, ReasonCancelled, nil)
-	case m.nothingToCompensate(r) != NoReason && !m.mayHaveUnrecordedStep(r):
-		m.toFinished(s, r, Cancelled, m.nothingToCompensate(r), nil)
+	case m.immediateCancelReason(r) != NoReason && !m.mayHaveUnrecordedStep(r):
+		m.toFinished(s, r, Cancelled, m.immediateCancelReason(r), nil)
 	default:
 		return false
 	}

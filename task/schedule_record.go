@@ -18,29 +18,30 @@ func (s *schedule) appendDefinition(b []byte) []byte {
 	return append(b, s.template...)
 }
 
-// hasGaps and hasNotes are added to the byte that holds schedule.paused if schedule.gaps and schedule.notes follow.
+// hasGaps and hasNotes are added to the byte that holds schedule.paused if schedule.pauseGaps and
+// schedule.notes follow.
 const hasGaps, hasNotes = 2, 4
 
-// taggedScheduleState is the version of a schedule's state that has a tail. The tail comes first, with its length, because the released
-// encoding ends with untagged optional parts.
+// taggedScheduleState is the version of a schedule's state that has a tail. The tail comes first,
+// with its length, because the released encoding ends with untagged optional parts.
 const taggedScheduleState = 2
 
 // Tags of the optional fields of a schedule's state.
 const tagAcknowledged = 1
 
 func (s *schedule) appendTags(b []byte) []byte {
-	if len(s.acknowledged) > 0 {
+	if len(s.acknowledgedRuns) > 0 {
 		b = append(b, tagAcknowledged)
-		b = appendIDs(b, s.acknowledged)
+		b = appendIDs(b, s.acknowledgedRuns)
 	}
 	return b
 }
 
 func (s *schedule) readTag(tag byte, r *reader) {
 	if tag == tagAcknowledged {
-		s.acknowledged = r.ids()
+		s.acknowledgedRuns = r.ids()
 	}
-	if tag != tagAcknowledged || len(s.acknowledged) == 0 {
+	if tag != tagAcknowledged || len(s.acknowledgedRuns) == 0 {
 		r.fail()
 	}
 }
@@ -55,15 +56,15 @@ func (s *schedule) appendState(b []byte) []byte {
 		b = append(b, recordVersion)
 	}
 	flags := byte(b2i(s.paused))
-	if len(s.gaps) > 0 {
+	if len(s.pauseGaps) > 0 {
 		flags |= hasGaps
 	}
 	if noted {
 		flags |= hasNotes
 	}
 	b = append(b, flags)
-	if len(s.gaps) > 0 {
-		b = s.gaps.append(b)
+	if len(s.pauseGaps) > 0 {
+		b = s.pauseGaps.append(b)
 	}
 	if noted {
 		b = s.notes.append(b)
@@ -78,11 +79,11 @@ func (s *schedule) appendState(b []byte) []byte {
 	switch { // the last parts are optional, so that the record of an earlier level keeps its bytes
 	case len(s.runs.ended) > 0:
 		b = s.progress.append(b)
-		b = s.early.append(b)
+		b = s.earlyTicks.append(b)
 		return s.runs.append(b)
-	case len(s.early) > 0:
+	case len(s.earlyTicks) > 0:
 		b = s.progress.append(b)
-		return s.early.append(b)
+		return s.earlyTicks.append(b)
 	case s.progress != scheduleProgress{}:
 		return s.progress.append(b)
 	}
@@ -106,7 +107,8 @@ func (d *dirtySet) ledger(id ID, first uint64) {
 	d.markKey(KindScheduleLedger, ledgerKey(id, first))
 }
 
-// appendSchedule encodes a schedule's definition or state, depending on k. It returns nil if the schedule was deleted.
+// appendSchedule encodes a schedule's definition or state, depending on k. It returns nil if the
+// schedule was deleted.
 func (m *Machine) appendSchedule(b []byte, k Kind, id ID) []byte {
 	s, ok := m.schedules.byID[id]
 	switch {
@@ -131,7 +133,8 @@ func (m *Machine) appendLedger(b []byte, key uniqueKey) []byte {
 	return k.append(b)
 }
 
-// hashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash is cached.
+// hashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash
+// is cached.
 func (s *schedule) hashNow(m *Machine) uint64 {
 	if s.definitionHash == 0 {
 		m.scratch = s.appendDefinition(m.scratch[:0])
@@ -195,14 +198,14 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	if version == taggedScheduleState {
 		tail := reader{b: r.bytes()}
 		tail.tail(s)
-		if tail.done() != nil || len(s.acknowledged) == 0 {
+		if tail.done() != nil || len(s.acknowledgedRuns) == 0 {
 			return errCorrupt
 		}
 	}
 	flags := r.byteMax(1 + hasGaps + hasNotes)
 	s.paused = flags%hasGaps == 1
 	if flags&hasGaps != 0 {
-		s.gaps.read(&r)
+		s.pauseGaps.read(&r)
 	}
 	if flags&hasNotes != 0 {
 		s.notes.read(&r)
@@ -217,7 +220,7 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	s.ledger.next = r.uint()
 	s.live = r.ids()
 	s.progress.read(&r)
-	s.early.read(&r)
+	s.earlyTicks.read(&r)
 	var runs runLog
 	if len(r.b) > 0 {
 		runs.read(&r)
@@ -226,12 +229,12 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 		return errCorrupt
 	}
 	stopped := s.paused || s.progress.ended != NotEnded
-	if stopped && next != 0 || !wholeSeconds(next) || due < next {
+	if stopped && next != 0 || !isNominalTime(next) || due < next {
 		return errCorrupt
 	}
 	s.runs = runs
-	m.schedules.runs += len(runs.ended)
-	m.schedules.arm(s, next, due)
+	m.schedules.runCount += len(runs.ended)
+	m.schedules.setNextTick(s, next, due)
 	return nil
 }
 
@@ -277,7 +280,7 @@ func (m *Machine) finishLoadingSchedules() error {
 		}
 		x.sorted = append(x.sorted, s)
 		x.hashes.changed(s)
-		if m.startable(s) {
+		if m.canFireQueuedTick(s) {
 			x.wake(s.id)
 		}
 	}

@@ -12,7 +12,7 @@ const longestRetrying = (1<<12-1)*defaultBackoffInitial + (defaultMaxAttempts-13
 // noteBackoff records that a task waits after a failure. minDelay is the wait that its handler has asked for.
 func (m *Machine) noteBackoff(r *record, minDelay Duration) {
 	m.noteDelayStart(r)
-	if m.level >= levelTickEndsBackoff && r.flags&flagScheduled != 0 && minDelay <= 0 &&
+	if m.level >= levelTickEndsBackoff && r.flags&flagFromSchedule != 0 && minDelay <= 0 &&
 		m.coldOf(r).backoff.IsZero() && m.queueOf(r).settings.Backoff.IsZero() {
 		m.tasks.extend(r).basis = basisBackoff
 	}
@@ -51,7 +51,7 @@ func (m *Machine) endBackoffs(s *schedule) {
 // the limit must be one that could have grown from the default.
 func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 	limit := m.tasks.shape(r).maxAttempts
-	if r.flags&(flagScheduled|flagWorkflow|flagBatch) != flagScheduled ||
+	if r.flags&(flagFromSchedule|flagWorkflow|flagBatch) != flagFromSchedule ||
 		limit < defaultMaxAttempts || limit-defaultMaxAttempts > m.tasks.extra(r).failures {
 		return 0, false
 	}

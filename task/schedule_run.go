@@ -39,9 +39,16 @@ type Run struct {
 // runLog records how a schedule's runs ended. Finished tasks expire from the history, and skipped
 // ticks push older entries out of the schedule's ledger. The runLog is separate from both, so that
 // the schedule's health depends on neither retention nor the number of skipped ticks.
+//
+// For example, suppose that runs 1 to 30 end in order, and only run 3 fails. The log then has:
+//
+//	ended:        3          the last failure
+//	              4          its recovery
+//	              11 to 30   the KeptRuns runs that ended last
+//	lastSuccess:  30
 type runLog struct {
-	ended   []Run // at most maxRecordedRuns, by ascending ID
-	success Run   // the completed run with the highest ID, or the zero value
+	ended       []Run // at most maxRecordedRuns, by ascending ID
+	lastSuccess Run   // the completed run with the highest ID, or the zero value
 }
 
 // find returns the position of a run in ended, and whether it is there.
@@ -53,8 +60,8 @@ func (l *runLog) find(id ID) (int, bool) {
 
 // put adds or replaces a run, and returns by how many runs the log grew.
 func (l *runLog) put(level uint32, run Run) int {
-	if run.State == Completed && run.ID >= l.success.ID {
-		l.success = run
+	if run.State == Completed && run.ID >= l.lastSuccess.ID {
+		l.lastSuccess = run
 	}
 
 	oldLen := len(l.ended)
@@ -71,8 +78,8 @@ func (l *runLog) put(level uint32, run Run) int {
 	}
 
 	// Drop the runs that ended first, except the last failure and its recovery.
-	byEnd := l.byEnd()
-	failure, recovery := lastFailure(byEnd)
+	byEnd := l.sortedByEnd()
+	failure, recovery := lastFailureAndRecovery(byEnd)
 	oldest := byEnd[:excess]
 	l.ended = slices.DeleteFunc(l.ended, func(run Run) bool {
 		return run.ID != failure && run.ID != recovery && slices.Contains(oldest, run)
@@ -80,17 +87,17 @@ func (l *runLog) put(level uint32, run Run) int {
 	return len(l.ended) - oldLen
 }
 
-// byEnd returns a copy of the runs in the order in which they ended.
-func (l *runLog) byEnd() []Run {
+// sortedByEnd returns a copy of the runs in the order in which they ended.
+func (l *runLog) sortedByEnd() []Run {
 	runs := slices.Clone(l.ended)
 	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(a.Ended, b.Ended) })
 	return runs
 }
 
-// lastFailure returns the run that failed or was superseded last, and the first later run that
-// succeeded afterwards. Either may be 0. An alert needs both to report the failure once, however
-// many runs end between two evaluations.
-func lastFailure(byEnd []Run) (failure, recovery ID) {
+// lastFailureAndRecovery returns the run that failed or was superseded last, and the first later
+// run that succeeded afterwards. Either may be 0. An alert needs both to report the failure once,
+// however many runs end between two evaluations.
+func lastFailureAndRecovery(byEnd []Run) (failure, recovery ID) {
 	for _, run := range byEnd {
 		switch {
 		case run.State == DeadLetter || run.Superseded:
@@ -110,7 +117,12 @@ func lastFailure(byEnd []Run) (failure, recovery ID) {
 // crontab or CronJob. The schedule's last failed run must be a dead letter that expired, and no
 // later run may have succeeded.
 func (m *Machine) continuesOutage(rec *record) bool {
-	if m.level < levelLastFailure || rec.flags&flagScheduled == 0 || m.tasks.extra(rec).token != 0 {
+	if m.level < levelLastFailure {
+		return false
+	}
+	createdBySchedule := rec.flags&flagFromSchedule != 0
+	wasLeased := m.tasks.extra(rec).token != 0
+	if !createdBySchedule || wasLeased {
 		return false
 	}
 
@@ -119,11 +131,12 @@ func (m *Machine) continuesOutage(rec *record) bool {
 	if schedule == nil || !slices.Contains(schedule.live, rec.id) {
 		return false
 	}
-	if !slices.ContainsFunc(cold.labels, func(l Label) bool { return l.Key == ImportLabel }) {
+	isImportLabel := func(l Label) bool { return l.Key == ImportLabel }
+	if !slices.ContainsFunc(cold.labels, isImportLabel) {
 		return false
 	}
 
-	failure, recovery := lastFailure(schedule.runs.byEnd())
+	failure, recovery := lastFailureAndRecovery(schedule.runs.sortedByEnd())
 	if recovery != 0 || m.LiveState(failure) != DeadLetter {
 		return false
 	}
@@ -131,7 +144,8 @@ func (m *Machine) continuesOutage(rec *record) bool {
 	return m.tasks.extra(deadLetter).reason == ReasonExpired
 }
 
-// recordRun records that the run id has ended in a state. rec is the task whose end has ended it.
+// recordRun records that the run id has ended in the given state. rec is the last of the run's
+// tasks to end, and supplies the tick and the details of the outcome.
 func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State) {
 	if m.level < LevelScheduleHealth {
 		return
@@ -139,7 +153,7 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 
 	// A run counts as cancelled if its task was deleted (the state None), or if it completed only
 	// because some of its tasks were removed.
-	if state == None || (state == Completed && m.droppedWork(id)) {
+	if state == None || (state == Completed && m.hasDroppedTasks(id)) {
 		state = Cancelled
 	}
 
@@ -148,6 +162,7 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 		created = batch.created
 	}
 
+	hadErrors := rec.flags&flagErrors != 0
 	run := Run{
 		ID:         id,
 		Group:      m.groupOf(id),
@@ -155,18 +170,20 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 		Created:    created,
 		Ended:      m.now,
 		State:      state,
-		Retried:    state == Completed && rec.flags&flagErrors != 0,
+		Retried:    state == Completed && hadErrors,
 		Superseded: state == Cancelled && m.tasks.extra(rec).reason == ReasonSuperseded,
 	}
-	m.schedules.runs += schedule.runs.put(m.level, run)
+	m.schedules.runCount += schedule.runs.put(m.level, run)
 	m.touchSchedule(schedule)
 }
 
-// tickOfAdder returns the tick that a new task inherits when a running task adds it to its own
-// batch, or the zero value if no schedule created that batch. The end of a run is recorded only
-// when a task with a tick ends. The new task may be the last of the batch to end, so it needs the
-// tick too.
-func (m *Machine) tickOfAdder(added *NewTask) tickRef {
+// inheritedTick returns the tick that a new task inherits from its adder, which is the running task
+// that adds the new task to a batch. It returns the zero value unless the adder belongs to the same
+// batch and has a tick.
+//
+// The end of a run is recorded only when a task with a tick ends. The new task may be the last of
+// the batch to end, so it needs the tick too.
+func (m *Machine) inheritedTick(added *NewTask) tickRef {
 	slot := m.index.get(added.AddedBy.ID)
 	if m.level < LevelScheduleHealth || slot == 0 {
 		return tickRef{}
@@ -179,10 +196,10 @@ func (m *Machine) tickOfAdder(added *NewTask) tickRef {
 	return m.coldOf(adder).tick
 }
 
-// droppedWork reports whether tasks of a workflow or batch were removed instead of being run. A
+// hasDroppedTasks reports whether tasks of a workflow or batch were removed instead of being run. A
 // successful workflow cancels the failure handlers that it does not need, so it may have cancelled
 // tasks.
-func (m *Machine) droppedWork(id ID) bool {
+func (m *Machine) hasDroppedTasks(id ID) bool {
 	switch m.groupOf(id) {
 	case WorkflowGroup:
 		counts := m.workflows.byID[id].counts
@@ -215,11 +232,15 @@ func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 		return
 	}
 
-	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer
-	// needed may complete one.
-	worked := to == Completed || (to == Cancelled && m.tasks.extra(rec).reason == ReasonNotNeeded)
-	state, _ := m.endOf(run.ID, to)
-	if !worked || state != Completed || m.droppedWork(run.ID) {
+	// The task must have completed, or be a failure handler that is no longer needed. Such a handler
+	// is cancelled after its parent completes, so it can be the last task of a successful run to end.
+	// Any other cancellation, such as that of a dead letter, is not a recovery.
+	isUnneededHandler := to == Cancelled && m.tasks.extra(rec).reason == ReasonNotNeeded
+	if to != Completed && !isUnneededHandler {
+		return
+	}
+	runState, _ := m.endOf(run.ID, to)
+	if runState != Completed || m.hasDroppedTasks(run.ID) {
 		return
 	}
 
@@ -235,9 +256,9 @@ func (l *runLog) append(b []byte) []byte {
 	for i := range l.ended {
 		b = l.ended[i].append(b)
 	}
-	b = appendBool(b, l.success.ID != 0)
-	if l.success.ID != 0 {
-		b = l.success.append(b)
+	b = appendBool(b, l.lastSuccess.ID != 0)
+	if l.lastSuccess.ID != 0 {
+		b = l.lastSuccess.append(b)
 	}
 	return b
 }
@@ -248,23 +269,24 @@ func (l *runLog) read(r *reader) {
 		l.ended[i].read(r)
 	}
 	if r.bool() {
-		l.success.read(r)
+		l.lastSuccess.read(r)
 	}
-	if len(l.ended) == 0 || !l.valid() {
+	if len(l.ended) == 0 || !l.isValid() {
 		r.fail()
 	}
 }
 
-// valid reports whether the runs are in order, and success is the newest success.
-func (l *runLog) valid() bool {
+// isValid reports whether the runs are in order, and lastSuccess is the newest success.
+func (l *runLog) isValid() bool {
 	for i, run := range l.ended {
 		outOfOrder := i > 0 && l.ended[i-1].ID >= run.ID
-		newerSuccess := run.State == Completed && run.ID > l.success.ID
+		newerSuccess := run.State == Completed && run.ID > l.lastSuccess.ID
 		if outOfOrder || newerSuccess {
 			return false
 		}
 	}
-	return len(l.ended) <= maxRecordedRuns && (l.success.ID == 0 || l.success.State == Completed)
+	validSuccess := l.lastSuccess.ID == 0 || l.lastSuccess.State == Completed
+	return len(l.ended) <= maxRecordedRuns && validSuccess
 }
 
 func (run *Run) append(b []byte) []byte {
@@ -301,7 +323,7 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	if !ok {
 		return nil, Run{}
 	}
-	return slices.Clone(schedule.runs.ended), schedule.runs.success
+	return slices.Clone(schedule.runs.ended), schedule.runs.lastSuccess
 }
 
 // OpenRuns returns unfinished runs of the schedules that are not paused: for each schedule, the
@@ -316,7 +338,9 @@ func (m *Machine) OpenRuns() (runs []Run) {
 // appendOpenRuns appends the runs of one schedule that OpenRuns returns.
 func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
 	for i, id := range schedule.live {
-		if !schedule.paused && (i == 0 || i >= len(schedule.live)-KeptRuns) {
+		isOldest := i == 0
+		isRecent := i >= len(schedule.live)-KeptRuns
+		if !schedule.paused && (isOldest || isRecent) {
 			runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
 		}
 	}
@@ -373,25 +397,14 @@ const maxPendingExamples = 8
 
 // RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks of them.
 func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	// The tasks of a run have consecutive IDs. A workflow's first task has the ID of the workflow,
-	// and a batch's first task has the ID after that of the batch.
-	from := id
-	count := 1
-	if group != NoGroup && group == m.groupOf(id) {
-		count = min(m.membersOf(id), MaxGraphTasks)
-	}
-	if group == BatchGroup {
-		from++
-	}
+	from, count := m.runIDRange(id, group)
 
-	var shapes []*shape // of the tasks in out.Pending
+	// A shape is the queue, kind and options that similar tasks share. out.Pending has one task for
+	// each of these shapes.
+	var shapes []*shape
 	for member := from; member < from+ID(count); member++ {
-		slot := m.index.get(member)
-		if slot == 0 || m.tasks.at(slot).flags&flagScheduled == 0 {
-			continue
-		}
-		rec := m.tasks.at(slot)
-		if group == BatchGroup && m.batchOf(rec) != id {
+		rec := m.liveRunTask(member, id, group)
+		if rec == nil {
 			continue
 		}
 
@@ -399,15 +412,16 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 			out.Nominal = m.coldOf(rec).tick.nominal
 			out.Created = rec.enqueued
 		}
-		out.note(rec, m.tasks.extra(rec))
-		if retry := m.retryOf(rec); retry.Failures > 0 {
+		out.addByState(rec, m.tasks.extra(rec))
+		if retry := m.describeRetry(rec); retry.Failures > 0 {
 			out.Retrying = first(out.Retrying, rec.id)
 			out.Retries = append(out.Retries, retry)
 			out.LastFailure = max(out.LastFailure, retry.FailedAt)
 		}
 
 		wasLeased := m.tasks.extra(rec).token != 0
-		if out.Deferred == 0 && wasLeased && (rec.state == Scheduled || rec.state == Pending) {
+		awaitsLease := rec.state == Scheduled || rec.state == Pending
+		if out.Deferred == 0 && wasLeased && awaitsLease {
 			out.noteUnreached(rec, m.coldOf(rec).unreached)
 		}
 
@@ -421,6 +435,37 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 	return out
 }
 
+// runIDRange returns the first of the consecutive task IDs that RunTasks examines for a run, and
+// their number. A workflow's first task has the ID of the workflow, and a batch's first task has
+// the ID after that of the batch.
+func (m *Machine) runIDRange(id ID, group GroupKind) (from ID, count int) {
+	from = id
+	count = 1
+	if group != NoGroup && group == m.groupOf(id) {
+		count = min(m.membersOf(id), MaxGraphTasks)
+	}
+	if group == BatchGroup {
+		from++
+	}
+	return from, count
+}
+
+// liveRunTask returns the live task with an ID from runIDRange. It returns nil if there is no such
+// task, or if the task does not belong to the run.
+func (m *Machine) liveRunTask(member, run ID, group GroupKind) *record {
+	slot := m.index.get(member)
+	if slot == 0 {
+		return nil
+	}
+
+	rec := m.tasks.at(slot)
+	createdBySchedule := rec.flags&flagFromSchedule != 0
+	if !createdBySchedule || (group == BatchGroup && m.batchOf(rec) != run) {
+		return nil
+	}
+	return rec
+}
+
 // noteUnreached records that the last leases of a task did not reach its handler, if that is so.
 func (t *RunTasks) noteUnreached(rec *record, unreached Unreached) {
 	if unreached.Since == 0 {
@@ -432,14 +477,15 @@ func (t *RunTasks) noteUnreached(rec *record, unreached Unreached) {
 	}
 }
 
-// note records a task under its state.
-func (t *RunTasks) note(rec *record, extra *extra) {
+// addByState records a task under its state.
+func (t *RunTasks) addByState(rec *record, extra *extra) {
 	switch rec.state {
 	case DeadLetter:
+		diedAt := extra.at
 		t.Dead = first(t.Dead, rec.id)
-		t.LastFailure = max(t.LastFailure, extra.at)
+		t.LastFailure = max(t.LastFailure, diedAt)
 		t.DeadLetters = append(t.DeadLetters, rec.id)
-		t.LastDeath = max(t.LastDeath, extra.at)
+		t.LastDeath = max(t.LastDeath, diedAt)
 	case Running:
 		t.Running = first(t.Running, rec.id)
 		t.Starts = append(t.Starts, extra.started)
@@ -448,15 +494,15 @@ func (t *RunTasks) note(rec *record, extra *extra) {
 	}
 }
 
-// retryOf describes a live task's failures. The result has no failures unless the task is being
-// retried.
-func (m *Machine) retryOf(rec *record) RunRetry {
+// describeRetry describes a live task's failures. The result has no failures unless the task is
+// being retried.
+func (m *Machine) describeRetry(rec *record) RunRetry {
 	if rec.state == DeadLetter {
 		return RunRetry{}
 	}
 
 	extra := m.tasks.extra(rec)
-	step := lastRetried(m.activeRetries(rec))
+	step := lastFailedAttempt(m.activeRetries(rec))
 	out := RunRetry{
 		ID:        rec.id,
 		State:     rec.state,

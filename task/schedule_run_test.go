@@ -23,8 +23,8 @@ func TestRunLogRoundTrip(t *testing.T) {
 				newest = max(newest, run.ID)
 			}
 		}
-		if log.success.ID != newest {
-			t.Fatalf("the last success is %v, want %v", log.success.ID, newest)
+		if log.lastSuccess.ID != newest {
+			t.Fatalf("the last success is %v, want %v", log.lastSuccess.ID, newest)
 		}
 		encoded := log.append(nil)
 		var got runLog

@@ -110,7 +110,7 @@ func (m *Machine) Schedule(name string) (Schedule, bool) {
 
 // Schedules returns up to limit schedules whose names start with prefix and sort after the given name, in order.
 func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
-	i, found := m.schedules.place(max(prefix, after))
+	i, found := m.schedules.search(max(prefix, after))
 	if found && m.schedules.sorted[i].name == after {
 		i++
 	}
@@ -126,7 +126,7 @@ func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
 
 // NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or the cluster is suspended.
 func (m *Machine) NextSchedule() (Time, bool) {
-	if len(m.schedules.due) == 0 || m.suspended() || m.RewindingTime() {
+	if len(m.schedules.due) == 0 || m.isClusterSuspended() || m.RewindingTime() {
 		return 0, false
 	}
 	return m.schedules.due[0].due, true
@@ -134,7 +134,7 @@ func (m *Machine) NextSchedule() (Time, bool) {
 
 // DueSchedules returns up to limit schedules whose next tick is due at now, earliest first.
 func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
-	if m.suspended() {
+	if m.isClusterSuspended() {
 		return nil
 	}
 	heap := m.schedules.due
@@ -157,8 +157,8 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 		open = open[:len(open)-1]
 		s := heap[i]
 		due := DueSchedule{Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Nominal: s.next, Due: s.due}
-		if len(s.gaps) > 0 {
-			due.PausedAt = s.gaps[0].first
+		if len(s.pauseGaps) > 0 {
+			due.PausedAt = s.pauseGaps[0].first
 		}
 		out = append(out, due)
 		for child := range indexedArity {

@@ -20,28 +20,35 @@ import (
 // session is an open worker session. Its leases form a linked list through the records of its
 // running tasks, oldest first. That list is the only record of which worker runs which task, so
 // leases cannot leak.
+//
+//	head                                  tail
+//	 |                                     |
+//	[task, token 7] <-> [task, token 9] <-> [task, token 12]
+//
+// The links are record.prev and record.next, and each record.owner is the session's index in the
+// sessionTable.
 type session struct {
-	id       uint64
-	worker   string
-	pool     string
-	queues   []servedQueue
-	kinds    []string        // the task kinds that the worker runs; empty means all kinds
-	kindSet  map[string]bool // kinds as a set; nil unless there are more than fewKinds
-	labels   []Label
-	openedAt Time
-	silent   Time     // start of the worker's silence, as MarkSilent recorded it, or 0
-	draining bool     // the session receives no new leases
-	ttl      Duration // lifetime without contact; 0 means the leader's setting
-	local    bool     // the worker runs in a server's process
-	started  []uint64 // tokens of the leases whose starts RecordStarts has recorded
-	renewer  string   // identifies the credential that last renewed the session
+	id            uint64
+	worker        string
+	pool          string
+	queues        []servedQueue
+	kinds         []string        // the task kinds that the worker runs; empty means all kinds
+	kindSet       map[string]bool // kinds as a set; nil unless there are more than fewKinds
+	labels        []Label
+	openedAt      Time
+	silentSince   Time     // start of the worker's silence, as MarkSilent recorded it, or 0
+	draining      bool     // the session receives no new leases
+	ttl           Duration // lifetime without contact; 0 means the leader's setting
+	local         bool     // the worker runs in a server's process
+	startedTokens []uint64 // tokens of the leases whose starts RecordStarts has recorded
+	renewer       string   // identifies the credential that last renewed the session
 
-	head, tail slot              // the tasks of the oldest and the newest lease
-	running    uint32            // the number of leases
-	byRisk     [riskCount]uint32 // the number of leases in each risk class (isolation.go)
-	oneDeath   uint32            // the number of leases whose tasks have a maxDeaths of 1
-	digest     uint64            // the XOR of the LeaseDigest of every lease
-	runs       map[uint32]uint32 // leases by queue number; nil if no queue has maxRunning
+	head, tail     slot              // the tasks of the oldest and the newest lease
+	running        uint32            // the number of leases
+	byRisk         [riskCount]uint32 // the number of leases in each risk class (isolation.go)
+	oneDeathLeases uint32            // the number of leases whose tasks have a maxDeaths of 1
+	digest         uint64            // the XOR of the LeaseDigest of every lease
+	runningByQueue map[uint32]uint32 // leases by queue number; nil if no queue has maxRunning
 
 	stickyUses  []stickyUse // its uses of sticky keys, oldest first; some may be superseded
 	stickyCount int         // uses that are not superseded
@@ -54,13 +61,13 @@ type session struct {
 // servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round
 // robin.
 type servedQueue struct {
-	name       string
-	weight     int64
-	current    int64
-	maxRunning uint32   // the session's limit on running tasks per queue; 0 is unlimited
-	wild       bool     // name is a pattern
-	pattern    *pattern // set if wild
-	last       uint32   // queue of the pattern that was served last
+	name          string
+	weight        int64
+	currentWeight int64
+	maxRunning    uint32   // the session's limit on running tasks per queue; 0 is unlimited
+	isPattern     bool     // name is a pattern
+	pattern       *pattern // set if isPattern
+	lastServed    uint32   // queue of the pattern that was served last
 }
 
 // sessionTable holds the open sessions. Their indexes are reused and differ between members.
@@ -92,7 +99,7 @@ func (t *sessionTable) get(id uint64) (*session, bool) {
 func (t *sessionTable) add(session *session) uint32 {
 	session.indexKinds()
 	if slices.ContainsFunc(session.queues, func(q servedQueue) bool { return q.maxRunning > 0 }) {
-		session.runs = map[uint32]uint32{}
+		session.runningByQueue = map[uint32]uint32{}
 	}
 
 	var index uint32
@@ -134,11 +141,11 @@ func (t *sessionTable) link(tasks *slab, slot slot, rec *record) {
 	session.tail = slot
 
 	session.running++
-	if session.runs != nil {
-		session.runs[tasks.shape(rec).queue]++
+	if session.runningByQueue != nil {
+		session.runningByQueue[tasks.shape(rec).queue]++
 	}
 	session.byRisk[tasks.riskOf(rec)]++
-	session.oneDeath += uint32(b2i(tasks.shape(rec).maxDeaths == 1))
+	session.oneDeathLeases += uint32(b2i(tasks.shape(rec).maxDeaths == 1))
 	session.digest ^= LeaseDigest(tasks.extra(rec).token)
 }
 
@@ -157,15 +164,15 @@ func (t *sessionTable) unlink(tasks *slab, rec *record) {
 	}
 
 	session.running--
-	if session.runs != nil {
+	if session.runningByQueue != nil {
 		queue := tasks.shape(rec).queue
-		session.runs[queue]--
-		if session.runs[queue] == 0 {
-			delete(session.runs, queue)
+		session.runningByQueue[queue]--
+		if session.runningByQueue[queue] == 0 {
+			delete(session.runningByQueue, queue)
 		}
 	}
 	session.byRisk[tasks.riskOf(rec)]--
-	session.oneDeath -= uint32(b2i(tasks.shape(rec).maxDeaths == 1))
+	session.oneDeathLeases -= uint32(b2i(tasks.shape(rec).maxDeaths == 1))
 	session.digest ^= LeaseDigest(tasks.extra(rec).token)
 
 	rec.owner = 0
@@ -224,10 +231,13 @@ func (c *OpenSession) apply(m *Machine) Result {
 	}
 
 	for _, queue := range c.Queues {
-		served := servedQueue{name: strings.Clone(queue.Queue), weight: int64(max(queue.Weight, 1))}
+		served := servedQueue{
+			name:   strings.Clone(queue.Queue),
+			weight: int64(max(queue.Weight, 1)),
+		}
 		if m.level >= levelQueuePatterns {
 			served.maxRunning = uint32(queue.MaxRunning)
-			served.wild = IsPattern(queue.Queue)
+			served.isPattern = IsPattern(queue.Queue)
 		}
 		session.queues = append(session.queues, served)
 	}
@@ -291,7 +301,7 @@ func (c *ExpireSessions) apply(m *Machine) Result {
 		// The starts that the current leader has heard are combined with those that RecordStarts has
 		// stored. The map is never nil, because endSession would then treat the session as closed.
 		started := make(map[uint64]bool, len(expiry.Started))
-		for _, token := range slices.Concat(expiry.Started, session.started) {
+		for _, token := range slices.Concat(expiry.Started, session.startedTokens) {
 			started[token] = true
 		}
 		m.endSession(session, started)
@@ -321,9 +331,9 @@ func (c *MarkSilent) apply(m *Machine) Result {
 			continue
 		}
 
-		session.silent = 0
+		session.silentSince = 0
 		if silence.For > 0 {
-			session.silent = max(m.now-silence.For, 1) // 0 would mean that it is not silent
+			session.silentSince = max(m.now-silence.For, 1) // 0 would mean that it is not silent
 		}
 		m.touchSession(session)
 	}
@@ -341,6 +351,8 @@ func (m *Machine) endSession(session *session, started map[uint64]bool) {
 	m.dropAllSticky(session)
 	m.announceReserved(session)
 
+	expired := started != nil
+
 	// Each case ends the lease, which removes it from the list.
 	for session.head != 0 {
 		slot := session.head
@@ -352,8 +364,8 @@ func (m *Machine) endSession(session *session, started map[uint64]bool) {
 		case cancelled:
 			// The task has finished.
 		case started[m.tasks.extra(rec).token]:
-			m.workerDied(slot, rec, session.worker, "the worker stopped answering")
-		case started != nil:
+			m.countWorkerDeath(slot, rec, session.worker, "the worker stopped answering")
+		case expired:
 			m.loseLease(slot, rec)
 		default:
 			m.requeue(slot, rec)
@@ -388,9 +400,9 @@ func (m *Machine) undoAttempt(slot slot, rec *record, worker string) {
 	m.transit(slot, rec, Pending)
 }
 
-// workerDied counts a worker's death against the task that it was running. The task returns to the
-// front of its priority, or is quarantined as a dead letter once it has reached maxDeaths.
-func (m *Machine) workerDied(slot slot, rec *record, worker, text string) {
+// countWorkerDeath counts a worker's death against the task that it was running. The task returns
+// to the front of its priority, or is quarantined as a dead letter once it has reached maxDeaths.
+func (m *Machine) countWorkerDeath(slot slot, rec *record, worker, text string) {
 	// countFailure finds the session through rec.owner, so it must precede leave, which clears that
 	// field.
 	m.countFailure(rec)
@@ -474,12 +486,12 @@ func (s *session) freeSlotsIn(served *servedQueue, queue *queue) uint64 {
 	if served.maxRunning == 0 {
 		return math.MaxUint64
 	}
-	return uint64(served.maxRunning - min(s.runs[queue.number], served.maxRunning))
+	return uint64(served.maxRunning - min(s.runningByQueue[queue.number], served.maxRunning))
 }
 
 // isFull reports whether the session has reached its limit on running tasks of a queue.
 func (s *session) isFull(queue *queue) bool {
-	if s.runs == nil {
+	if s.runningByQueue == nil {
 		return false
 	}
 	i := s.entry(queue) // -1 if a repair has renamed the queue

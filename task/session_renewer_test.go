@@ -18,7 +18,7 @@ func TestSessionRecordKeepsItsRenewer(t *testing.T) {
 		if err != nil || got.renewer != want.renewer || got.ttl != want.ttl || got.local != want.local || got.draining != want.draining {
 			t.Fatalf("got %+v, %v, want %+v", got, err, want)
 		}
-		if want.renewer == "" && record[0] > termsSession {
+		if want.renewer == "" && record[0] > sessionVersionTerms {
 			t.Fatalf("a session without a renewer has version %d, which 0.6.0 cannot read", record[0])
 		}
 	}

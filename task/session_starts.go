@@ -55,12 +55,15 @@ func (c *RecordStarts) apply(m *Machine) Result {
 	switch {
 	case !ok:
 		return Result{Code: UnknownSession}
-	case (!session.local && m.level < levelOneDeath) || len(c.Tokens) > maxSessionLeases:
+	case !session.local && m.level < levelOneDeath:
+		return Result{Code: Invalid}
+	case len(c.Tokens) > maxSessionLeases:
 		return Result{Code: Invalid}
 	case session.local:
-		session.started = slices.Clone(c.Tokens)
+		session.startedTokens = slices.Clone(c.Tokens)
 	default:
-		session.started = m.heldTokens(session, slices.Concat(session.started, c.Tokens))
+		merged := slices.Concat(session.startedTokens, c.Tokens)
+		session.startedTokens = m.heldTokens(session, merged)
 	}
 
 	m.touchSession(session)
@@ -86,14 +89,14 @@ func (m *Machine) heldTokens(session *session, tokens []uint64) (held []uint64) 
 // the feature level does not allow recording these starts.
 func (m *Machine) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
 	session, ok := m.sessions.get(sessionID)
-	if !ok || session.oneDeath == 0 || m.level < levelOneDeath {
+	if !ok || session.oneDeathLeases == 0 || m.level < levelOneDeath {
 		return nil
 	}
 
 	for slot := session.head; slot != 0; slot = m.tasks.at(slot).next {
 		rec := m.tasks.at(slot)
 		token := m.tasks.extra(rec).token
-		_, recorded := slices.BinarySearch(session.started, token)
+		_, recorded := slices.BinarySearch(session.startedTokens, token)
 		if !recorded && m.tasks.shape(rec).maxDeaths == 1 {
 			leases = append(leases, LeaseRef{ID: rec.id, Token: token})
 		}
@@ -105,7 +108,7 @@ func (m *Machine) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
 // not modify them.
 func (m *Machine) RecordedStarts(sessionID uint64) []uint64 {
 	if s, ok := m.sessions.get(sessionID); ok {
-		return s.started
+		return s.startedTokens
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (m *Machine) Session(id uint64) (Session, bool) {
 	}
 	v := Session{
 		ID: s.id, Worker: s.worker, Pool: s.pool, Kinds: slices.Clone(s.kinds), Labels: slices.Clone(s.labels),
-		OpenedAt: s.openedAt, SilentSince: s.silent, Draining: s.draining, Running: s.running, Digest: s.digest, TTL: s.ttl, Local: s.local,
+		OpenedAt: s.openedAt, SilentSince: s.silentSince, Draining: s.draining, Running: s.running, Digest: s.digest, TTL: s.ttl, Local: s.local,
 		Renewer: s.renewer,
 	}
 	for _, q := range s.queues {

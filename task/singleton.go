@@ -50,7 +50,7 @@ func (g *singleton) laneKey(r *record) uint32 {
 	switch {
 	case g == nil:
 		return 0
-	case r.flags&flagHoldsKey != 0:
+	case r.flags&flagHoldsSingleton != 0:
 		return g.number | heldLane
 	}
 	return g.number
@@ -119,7 +119,7 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 		return
 	}
 	before, was := g.ordered > 0, g.next
-	if r.flags&flagHoldsKey == 0 && r.flags&flagOrdered != 0 {
+	if r.flags&flagHoldsSingleton == 0 && r.flags&flagOrdered != 0 {
 		g.ordered = uint32(int(g.ordered) + change)
 	}
 	g.next = 0
@@ -145,8 +145,8 @@ func (m *Machine) releaseSingleton(r *record, to State) {
 	}
 	g := m.singletons.get(n)
 	free := r.state == Pending && (g.ordered > 0 || r.flags&flagOrdered != 0)
-	if r.flags&flagHoldsKey != 0 && !waits(to) {
-		r.flags &^= flagHoldsKey
+	if r.flags&flagHoldsSingleton != 0 && !waits(to) {
+		r.flags &^= flagHoldsSingleton
 		g.holder, free = 0, true
 		m.updateLanes(g)
 	}

@@ -19,7 +19,7 @@ func (m *Machine) mayCarry(id ID, q *queue, key string) bool {
 
 // carriesKey reports whether a task would carry a key to q.
 func (m *Machine) carriesKey(r *record, q *queue) bool {
-	return r.flags&flagHoldsKey != 0 && m.mayCarry(r.id, q, m.keysOf(r).singleton)
+	return r.flags&flagHoldsSingleton != 0 && m.mayCarry(r.id, q, m.keysOf(r).singleton)
 }
 
 // movedCarriers returns the tasks that would carry a key to q.
@@ -50,7 +50,7 @@ func (m *Machine) holdCarriedKey(r *record) {
 	if g.holder != 0 {
 		return
 	}
-	r.flags |= flagHoldsKey
+	r.flags |= flagHoldsSingleton
 	g.holder = r.id
 	m.updateLanes(g)
 }

@@ -7,12 +7,20 @@ package task
 //   - The extra has those that most waiting tasks do not need, and is allocated on demand.
 //   - The cold fields (cold.go) are the rare ones. They are encoded as bytes in an arena.
 //
+// A record refers to the other parts, and to the payload, by number:
+//
+//	ID --Machine.index--> slot --slab.at--> record
+//	                                          .shape   --> slab.shapes   (shared between tasks)
+//	                                          .extra   --> slab.extras   (0: all fields are zero)
+//	                                          .cold    --> Machine.arena (0: no cold fields)
+//	                                          .payload --> Machine.arena (0: empty, or on disk)
+//
 // A lane is a list of pending tasks in the order in which they are leased (ready_lane.go).
 
 // record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
-	order    int64  // sorts the pending tasks; a running task keeps it, so that its lease can be undone
+	order    int64  // sorts pending tasks; kept while running, so that a lease can be undone
 	enqueued Time   // when it was accepted
 	hash     uint64 // the task's part of the state hash, as of the last hashing
 	payload  ref    // in the arena; 0 if the payload is empty or only on disk
@@ -67,9 +75,9 @@ type extra struct {
 	failures uint16
 	deaths   uint8
 
-	// lost is a copy of cold.lostLeases, capped at isolateAfterLost, so that dispatch need not decode
-	// the cold fields.
-	lost uint8
+	// lostLeases is a copy of cold.lostLeases, capped at isolateAfterLost, so that dispatch need not
+	// decode the cold fields.
+	lostLeases uint8
 
 	reason Reason
 
@@ -77,6 +85,9 @@ type extra struct {
 	// time keeps the former, and moves the latter.
 	basis runBasis
 }
+
+// hasFlag reports whether the task has the flag, or any of them if flag combines several.
+func (r *record) hasFlag(flag uint16) bool { return r.flags&flag != 0 }
 
 // link returns the field in which the pool chains its free items.
 func (r *record) link() *slot { return &r.next }
@@ -110,7 +121,7 @@ func (s *slab) setShape(rec *record, to shape) {
 	// The task's memory is charged to the queue in its shape, which may be changing.
 	s.cold.add(s.shape(rec).queue, rec.cold, -1)
 	s.cold.add(to.queue, rec.cold, +1)
-	if rec.flags&flagUnique != 0 {
+	if rec.hasFlag(flagHoldsUnique) {
 		s.shared.add(s.shape(rec).queue, -uniqueFootprint)
 		s.shared.add(to.queue, uniqueFootprint)
 	}
@@ -127,15 +138,17 @@ func (s *slab) setShape(rec *record, to shape) {
 // +1), and subtracts it when the last task is about to release the shape (sign -1). A shape is
 // stored once, so the tasks in between change nothing.
 func (s *slab) countShape(number uint32, sign int) {
-	if interned := s.shapes.held.at(number); interned.refs == 1 {
+	interned := s.shapes.held.at(number)
+	hasOneTask := interned.refs == 1
+	if hasOneTask {
 		s.shared.add(interned.value.queue, sign*interned.value.footprint())
 	}
 }
 
 // setUnique records whether a task holds its unique key.
 func (s *slab) setUnique(rec *record, holds bool) {
-	if held := rec.flags&flagUnique != 0; held != holds {
-		rec.flags ^= flagUnique
+	if held := rec.hasFlag(flagHoldsUnique); held != holds {
+		rec.flags ^= flagHoldsUnique
 		s.shared.add(s.shape(rec).queue, (b2i(holds)-b2i(held))*uniqueFootprint)
 	}
 }
@@ -204,12 +217,12 @@ const (
 	// flagPayloadOnDisk means that the task's current payload is in the state file or in a pending
 	// checkpoint.
 	flagPayloadOnDisk
-	// flagUnique means that the task holds its unique key.
-	flagUnique
-	// flagRehash means that the task has changed since it was last hashed.
-	flagRehash
-	// flagScheduled means that a schedule created the task.
-	flagScheduled
+	// flagHoldsUnique means that the task holds its unique key.
+	flagHoldsUnique
+	// flagNeedsRehash means that the task has changed since it was last hashed.
+	flagNeedsRehash
+	// flagFromSchedule means that a schedule created the task.
+	flagFromSchedule
 	// flagParents means that the task is registered with its parents in Machine.parents.
 	flagParents
 	// flagWorkflow means that the task is in a workflow.
@@ -223,9 +236,9 @@ const (
 	flagJoined
 	// flagOrdered means that the task runs in enqueue order within its singleton key.
 	flagOrdered
-	// flagHoldsKey means that the task is ordered and has started, so it holds its singleton key
-	// until it ends.
-	flagHoldsKey
+	// flagHoldsSingleton means that the task is ordered and has started, so it holds its singleton
+	// key until it ends.
+	flagHoldsSingleton
 	// flagErrors means that the task has recorded errors.
 	flagErrors
 	// flagJournal means that the task has a journal, which is its last cold field.

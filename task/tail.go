@@ -22,7 +22,7 @@ package task
 //   - A field of a list element is in the tail of its command, with the element's index.
 //     ImportTasks.appendTags is a short example.
 //   - SetQueue and the records of tasks, queues, batches and the counters already end with a tail.
-//     Any other record gets one with its next record version, as taggedQueue shows.
+//     Any other record gets one with its next record version, as queueVersionTagged shows.
 //   - A NewTask, which many commands contain, has no tail. It starts with a bit mask of the
 //     fields that are present, and a new field takes a new bit.
 //

@@ -5,6 +5,9 @@ package task
 //
 // The methods cancel, retry and delete each change one task. Bulk operations (operation.go) use
 // them too.
+//
+// slab.go explains the parts of a task in memory: its record, its shape, its extra, and its rarely
+// used (cold) fields. Machine.touch must precede a change, so that the next checkpoint saves it.
 
 // cancel cancels a live task, and revokes its lease if it is running.
 func (m *Machine) cancel(slot slot, rec *record) Code {
@@ -20,7 +23,7 @@ func (c *Replace) level() uint32   { return max(LevelReplace, c.Task.level()) }
 func (*Replace) creates() creation { return creation{} }
 
 func (c *Replace) needs(w *needWalk) {
-	need := w.newTask(&c.Task)
+	need := w.needOfTask(&c.Task)
 	need.replaces = c.ID
 	w.yield(need)
 }
@@ -38,8 +41,8 @@ func (c *Replace) apply(m *Machine) Result {
 	}
 
 	// A task that a workflow or batch counts is changed in place, so that it keeps its ID.
-	if rec.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
-		code := m.amend(slot, rec, &c.Task)
+	if rec.hasFlag(flagWorkflow | flagBatch | flagJoined) {
+		code := m.amendTask(slot, rec, &c.Task)
 		return Result{Items: []Item{{ID: c.ID, Code: code, State: rec.state}}}
 	}
 
@@ -56,17 +59,17 @@ func (c *Replace) apply(m *Machine) Result {
 	return Result{Items: []Item{item}}
 }
 
-// amend copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead
+// amendTask copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead
 // letter, and makes it runnable. The amended task keeps its ID, so it stays in its workflow and
 // batch.
-func (m *Machine) amend(slot slot, rec *record, to *NewTask) Code {
+func (m *Machine) amendTask(slot slot, rec *record, to *NewTask) Code {
 	queue, code := m.queueFor(to.Queue)
 	switch {
 	case code != OK:
 		return code
 	case queue.mode == QueueDraining && queue != m.queueOf(rec):
 		return Draining
-	case !queue.admitsPayload(rec, len(to.Payload)):
+	case !queue.admitsPayloadChange(rec, len(to.Payload)):
 		return QueueFull
 	}
 
@@ -173,7 +176,7 @@ func (m *Machine) restartDeadLetter(slot slot, rec *record, reopen func(slot, *r
 		m.toPending(slot, rec)
 		return
 	}
-	extra.at = 0
+	extra.at = 0 // it held the time of death, and would be read as a run time
 	m.await(rec.id, waits)
 	m.transit(slot, rec, Blocked)
 }
@@ -189,10 +192,10 @@ func (c *Delete) apply(m *Machine) Result {
 	})
 }
 
-// delete removes a task without adding it to the history. It refuses a running task. If the
-// parameter named only is not None, it also refuses a task that is not in that state.
-func (m *Machine) delete(slot slot, rec *record, only State) Code {
-	inOtherState := only != None && rec.state != only
+// delete removes a task without adding it to the history. It refuses a running task. Unless
+// requiredState is None, it also refuses a task that is not in that state.
+func (m *Machine) delete(slot slot, rec *record, requiredState State) Code {
+	inOtherState := requiredState != None && rec.state != requiredState
 	if rec.state == Running || inOtherState {
 		return WrongState
 	}
@@ -248,7 +251,7 @@ func (m *Machine) deleteFinished(finished FinishedRef) Code {
 
 	// Below levelEraseOnce, a task that is deleted twice is counted twice.
 	if m.level >= levelEraseOnce {
-		erased := queue.history.erase(finished.Sequence)
+		erased := queue.history.recordErasure(finished.Sequence)
 		if !erased {
 			return NotLive
 		}
@@ -320,7 +323,7 @@ func (*Move) creates() creation { return creation{} }
 
 func (c *Move) needs(w *needWalk) {
 	for _, id := range c.IDs {
-		w.change(&Correct{ID: id, Queue: c.Queue})
+		w.yieldChange(&Correct{ID: id, Queue: c.Queue})
 	}
 }
 
@@ -345,25 +348,25 @@ func (c *Move) apply(m *Machine) Result {
 		if m.queueOf(rec) == queue {
 			return OK
 		}
-		return m.moveCarrying(slot, rec, queue, keepsKey[rec.id])
+		return m.moveWithKey(slot, rec, queue, keepsKey[rec.id])
 	})
 }
 
 // moveTo moves a single task to another queue.
 func (m *Machine) moveTo(slot slot, rec *record, queue *queue) Code {
-	return m.moveCarrying(slot, rec, queue, m.carriesKey(rec, queue))
+	return m.moveWithKey(slot, rec, queue, m.carriesKey(rec, queue))
 }
 
-// moveCarrying moves a task that is not running to another queue, without changing its state. If
+// moveWithKey moves a task that is not running to another queue, without changing its state. If
 // the task's unique key is taken there, it refuses the move.
 //
 // carries means that the task holds an ordered singleton key, and takes the key along to the new
 // queue, so that the key's later tasks cannot overtake it there while it waits for a retry.
-func (m *Machine) moveCarrying(slot slot, rec *record, queue *queue, carries bool) Code {
+func (m *Machine) moveWithKey(slot slot, rec *record, queue *queue, carries bool) Code {
 	m.touch(slot, rec)
 
 	// Only the unique key can refuse the move, so it moves before anything else changes.
-	if rec.flags&flagUnique != 0 {
+	if rec.hasFlag(flagHoldsUnique) {
 		if code := m.moveUniqueKey(rec, queue); code != OK {
 			return code
 		}

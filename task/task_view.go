@@ -101,9 +101,9 @@ type Task struct {
 	MissedSteps     []string     // entries that the handler had not reached when it last suspended or completed
 	StepRetryAt     Time         // when the earliest backoff of a step ends, if the task is suspended on one
 
-	retried retriedStep // see FailingStep
-	journal journal     // of a task that was decoded from a record
-	steps   []byte      // its encoded stepState, likewise
+	retried failedStepAttempt // see FailingStep
+	journal journal           // of a task that was decoded from a record
+	steps   []byte            // its encoded stepState, likewise
 
 	missing *missingValues // see LacksValues
 }

@@ -21,7 +21,7 @@ func (*Tick) needs(*needWalk)   {}
 // immediately.
 func (*Tick) apply(m *Machine) Result {
 	// A restored cluster does no timed work until it is resumed.
-	if m.suspended() {
+	if m.isClusterSuspended() {
 		return Result{}
 	}
 
@@ -63,15 +63,18 @@ func (m *Machine) stepTimers() {
 			return
 		}
 		m.budget--
-		m.fire(timer.slot, m.tasks.at(timer.slot))
+		m.fireTimer(timer.slot, m.tasks.at(timer.slot))
 	}
 }
 
-// fire handles a task's due timer. A task has one timer, for the earliest of its deadlines, so fire
-// must examine the task to learn which deadline has passed.
-func (m *Machine) fire(slot slot, rec *record) {
+// fireTimer handles a task's due timer. A task has one timer, for the earliest of its deadlines, so
+// fireTimer must examine the task to learn which deadline has passed.
+func (m *Machine) fireTimer(slot slot, rec *record) {
 	extra := m.tasks.extra(rec)
 	swept := m.sweep(slot, rec)
+	hasTTL := extra.expires != 0
+	wasLeased := extra.token != 0
+
 	switch {
 	case swept:
 		// A purge or a cancellation of a workflow or batch was still in progress and covered the task,
@@ -84,13 +87,13 @@ func (m *Machine) fire(slot slot, rec *record) {
 		m.resumeIfReady(slot, rec)
 	case rec.state == Running:
 		m.timedOut(slot, rec)
-	case extra.expires != 0 && extra.token != 0 && m.level >= levelTTLEndsAtLease:
+	case hasTTL && wasLeased && m.level >= levelTTLEndsAtLease:
 		// From levelTTLEndsAtLease on, the first lease clears a task's TTL. This task was leased before
 		// the cluster reached that level, so its TTL is cleared here instead of expiring it.
 		m.touch(slot, rec)
 		m.tasks.extend(rec).expires = 0
 		m.timers.set(slot, m.deadline(rec))
-	case extra.expires != 0 && extra.expires <= m.now:
+	case hasTTL && extra.expires <= m.now:
 		m.expireTask(slot, rec)
 	case rec.state == Pending:
 		// The task's reservation for the worker of its sticky key has ended.
@@ -116,7 +119,7 @@ func (m *Machine) expireTask(slot slot, rec *record) State {
 // NextTimer returns the state time at which the next Tick is due, which may be in the past. It
 // returns false if no Tick is needed, as while the cluster is suspended.
 func (m *Machine) NextTimer() (Time, bool) {
-	if m.suspended() || m.RewindingTime() {
+	if m.isClusterSuspended() || m.RewindingTime() {
 		return 0, false
 	}
 
@@ -147,7 +150,7 @@ func (m *Machine) NextTimer() (Time, bool) {
 // line.
 const timerArity = 4
 
-// timer is an entry of the timer heap.
+// timer is an entry of the timer heap. A task's extra is the optional part of its record.
 type timer struct {
 	at    Time
 	slot  slot
@@ -176,8 +179,8 @@ func (t *timers) place(i int, moved timer) {
 	t.tasks.extras.at(moved.extra).timer = uint32(i + 1)
 }
 
-// up moves the timer at a position toward the root until the heap is in order.
-func (t *timers) up(i int) {
+// siftUp moves the timer at a position toward the root until the heap is in order.
+func (t *timers) siftUp(i int) {
 	moved := *t.heap.at(i)
 	for i > 0 {
 		parent := (i - 1) / timerArity
@@ -190,8 +193,8 @@ func (t *timers) up(i int) {
 	t.place(i, moved)
 }
 
-// down moves the timer at a position toward the leaves until the heap is in order.
-func (t *timers) down(i int) {
+// siftDown moves the timer at a position toward the leaves until the heap is in order.
+func (t *timers) siftDown(i int) {
 	moved := *t.heap.at(i)
 	for {
 		first := i*timerArity + 1
@@ -226,7 +229,7 @@ func (t *timers) set(slot slot, at Time) {
 	extra := t.tasks.extend(rec)
 	if extra.timer == 0 {
 		t.heap.push(timer{at: at, slot: slot, extra: rec.extra})
-		t.up(t.heap.len() - 1)
+		t.siftUp(t.heap.len() - 1)
 		return
 	}
 
@@ -238,9 +241,9 @@ func (t *timers) set(slot slot, at Time) {
 	earlier := at < current.at
 	current.at = at
 	if earlier {
-		t.up(i)
+		t.siftUp(i)
 	} else {
-		t.down(i)
+		t.siftDown(i)
 	}
 }
 
@@ -260,8 +263,8 @@ func (t *timers) clear(rec *record) {
 
 	// The last timer fills the gap, and may belong above or below it.
 	t.place(i, moved)
-	t.up(i)
-	t.down(int(t.tasks.extras.at(moved.extra).timer - 1))
+	t.siftUp(i)
+	t.siftDown(int(t.tasks.extras.at(moved.extra).timer - 1))
 }
 
 // next returns the earliest timer.

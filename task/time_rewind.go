@@ -74,8 +74,8 @@ type rewindPhase uint8
 
 // The phases, in order. Queues precede tasks, because correcting a task's unique window extends
 // queue.keysUntil, which must already be corrected then. Queues also precede schedules: a queue's
-// history can show that the time went wrong earlier than was known, which lowers timeRewind.began,
-// and the schedules use that time to find the ticks that ran early.
+// history can show that the time went wrong earlier than was known, which lowers
+// timeRewind.wrongSince, and the schedules use that time to find the ticks that ran early.
 const (
 	notRewinding rewindPhase = iota
 	rewindQueues
@@ -94,10 +94,10 @@ const (
 
 // timeRewind is the progress of a rewind.
 type timeRewind struct {
-	shift  // the target time, and how far the state time was ahead of it
-	phase  rewindPhase
-	cursor uniqueKey // key of the last record that the phase has corrected, or zero; see numberKey
-	began  Time      // earliest recorded time that is known to be wrong
+	shift      // the target time, and how far the state time was ahead of it
+	phase      rewindPhase
+	cursor     uniqueKey // key of the phase's last corrected record, or zero; see numberKey
+	wrongSince Time      // earliest recorded time that is known to be wrong
 
 	keys []recordKey // cache of the phase's records after cursor, by ascending key; not replicated
 }
@@ -114,7 +114,7 @@ func (w *timeRewind) append(b []byte) []byte {
 	b = append(b, byte(w.phase))
 	b = appendInt(b, w.to)
 	b = appendInt(b, w.by)
-	b = appendInt(b, w.began)
+	b = appendInt(b, w.wrongSince)
 	return appendBytes(b, w.cursor[:])
 }
 
@@ -122,11 +122,12 @@ func (w *timeRewind) read(r *reader) {
 	w.phase = rewindPhase(r.byteMax(byte(rewindDone - 1)))
 	w.to = r.int()
 	w.by = r.int()
-	w.began = r.int()
+	w.wrongSince = r.int()
 	cursor := r.bytes()
 	copy(w.cursor[:], cursor)
 
-	if len(cursor) > len(w.cursor) || w.phase == notRewinding || w.to <= 0 || w.by <= 0 {
+	inProgress := w.phase != notRewinding && w.to > 0 && w.by > 0
+	if len(cursor) > len(w.cursor) || !inProgress {
 		r.fail()
 	}
 }
@@ -186,13 +187,13 @@ func (c *RewindTime) apply(m *Machine) Result {
 	if m.level >= LevelJumps {
 		shift.floor = shift.deadline(jump)
 	}
-	m.timeRewind = timeRewind{shift: shift, phase: rewindQueues, began: jump}
+	m.timeRewind = timeRewind{shift: shift, phase: rewindQueues, wrongSince: jump}
 	m.jump = 0
 
 	// An audit entry from after the target shows that the time was already wrong then.
 	afterTarget := func(entry auditEntry) bool { return entry.at > shift.to }
 	if i := slices.IndexFunc(m.audit.entries, afterTarget); i >= 0 {
-		m.timeRewind.began = min(jump, m.audit.entries[i].at)
+		m.timeRewind.wrongSince = min(jump, m.audit.entries[i].at)
 	}
 
 	// The wrong time made request IDs expire early, and they cannot be brought back. evictedUntil is
@@ -244,7 +245,8 @@ func (c *StepRewindTime) apply(m *Machine) Result {
 }
 
 // rewinder corrects the times of one kind of record during a phase. A kind either sets step and
-// iterates over its records itself, or sets keys and record and lets stepRewindPhase iterate.
+// iterates over its records itself, or sets listKeys and correctRecord and lets stepRewindPhase
+// iterate.
 type rewinder struct {
 	phase rewindPhase
 
@@ -252,12 +254,12 @@ type rewinder struct {
 	// other kind shares its phase.
 	step func(m *Machine, c *StepRewindTime) bool
 
-	// keys lists the records to correct. The cursor is only a key, so the kinds that share a phase
+	// listKeys lists the records to correct. The cursor is only a key, so the kinds that share a phase
 	// must not have a key in common.
-	keys func(m *Machine) []uniqueKey
+	listKeys func(m *Machine) []uniqueKey
 
-	// record corrects the record with one of those keys.
-	record func(m *Machine, key uniqueKey)
+	// correctRecord corrects the record with one of those keys.
+	correctRecord func(m *Machine, key uniqueKey)
 }
 
 // rewindByID returns the rewinder for a table whose keys are positive numbers.
@@ -266,13 +268,13 @@ func rewindByID[K ~uint64, V any](
 ) rewinder {
 	return rewinder{
 		phase: phase,
-		keys: func(m *Machine) (keys []uniqueKey) {
+		listKeys: func(m *Machine) (keys []uniqueKey) {
 			for n := range table(m) {
 				keys = append(keys, numberKey(uint64(n)))
 			}
 			return keys
 		},
-		record: func(m *Machine, key uniqueKey) { correct(m, table(m)[K(keyNumber(key))]) },
+		correctRecord: func(m *Machine, key uniqueKey) { correct(m, table(m)[K(keyNumber(key))]) },
 	}
 }
 
@@ -288,27 +290,27 @@ func (m *Machine) stepRewindPhase(cmd *StepRewindTime) bool {
 	}
 
 	if rewind.keys == nil {
-		rewind.keys = rewind.remaining(m)
+		rewind.keys = rewind.remainingRecords(m)
 	}
 	for len(rewind.keys) > 0 && m.budget > 0 {
 		next := rewind.keys[0]
 		rewind.keys = rewind.keys[1:]
 		rewind.cursor = next.key
-		recordKinds[next.kind].rewind.record(m, next.key)
+		recordKinds[next.kind].rewind.correctRecord(m, next.key)
 		m.budget--
 	}
 	return len(rewind.keys) == 0
 }
 
-// remaining returns the records that the current phase has yet to correct, by ascending key, which
-// is the same order on every member.
-func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
+// remainingRecords returns the records that the current phase has yet to correct, by ascending key,
+// which is the same order on every member.
+func (w *timeRewind) remainingRecords(m *Machine) (records []recordKey) {
 	for i := range recordKinds {
 		rewinder := &recordKinds[i].rewind
 		if rewinder.phase != w.phase {
 			continue
 		}
-		for _, key := range rewinder.keys(m) {
+		for _, key := range rewinder.listKeys(m) {
 			if bytes.Compare(key[:], w.cursor[:]) > 0 {
 				records = append(records, recordKey{kind: Kind(i), key: key})
 			}

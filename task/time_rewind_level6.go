@@ -8,7 +8,7 @@ func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
 		switch {
 		case e.state() != EntryPending || e.deadline() == 0 || e.mark() == markAbsolute:
 		case e.kind() == EntryChild:
-			e.expectUntil(s.deadline(e.deadline()))
+			e.setImportDeadline(s.deadline(e.deadline()))
 		case e.started() > s.to && roundness(e.deadline()) <= roundness(e.deadline()-e.started()): // otherwise it is an absolute time
 			e.setRef(uint64(s.deadline(e.deadline())))
 		}

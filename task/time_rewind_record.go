@@ -20,7 +20,7 @@ func (m *Machine) rewindQueue(key uniqueKey) {
 	q.breakers.since = w.past(q.breakers.since)
 	m.limitQueue(q)
 	m.rewindHistory(&q.history)
-	q.history.armed = 0
+	q.history.alarmAt = 0
 	if len(q.history.blocks) > 0 {
 		m.armRetention(q)
 	}
@@ -41,7 +41,7 @@ func (m *Machine) rewindHistory(h *history) {
 	}
 	c.floor = first(w.floor, c.floor)
 	if start := h.blocks[i].start; start > w.to {
-		w.began = min(w.began, start)
+		w.wrongSince = min(w.wrongSince, start)
 	}
 	for k := range h.blocks {
 		b := &h.blocks[k]
@@ -90,7 +90,7 @@ func (m *Machine) rewindWindow(key uniqueKey) {
 
 func (m *Machine) rewindSession(index uint32) {
 	s := m.sessions.all[index]
-	s.openedAt, s.silent = m.timeRewind.past(s.openedAt), m.timeRewind.deadline(s.silent)
+	s.openedAt, s.silentSince = m.timeRewind.past(s.openedAt), m.timeRewind.deadline(s.silentSince)
 	m.timeRewind.events(&s.outcomes.Since, &s.outcomes.LastFailedAt, &s.failedAt)
 	m.touchSession(s)
 }
@@ -117,7 +117,7 @@ func (m *Machine) rewindRequests() bool {
 		if i > 0 {
 			at = max(at, l.entries.at(i-1).at)
 		}
-		if at != e.at && sequence < l.saved {
+		if at != e.at && sequence < l.firstUnsaved {
 			m.dirty.markID(KindRequest, sequence)
 			m.dirty.bytes += e.size()
 		}

@@ -42,12 +42,13 @@ func (e *tickRanges) read(r *reader) {
 	}
 }
 
-// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them. The cursor is their number.
+// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them. The
+// cursor is their number.
 func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
 	w, all := &m.timeRewind, m.schedules.sorted
 	done := keyNumber(w.cursor)
 	for _, t := range ticks {
-		if done >= uint64(len(all)) || all[done].name != t.Schedule || !wholeSeconds(t.Next) || m.budget <= 0 {
+		if done >= uint64(len(all)) || all[done].name != t.Schedule || !isNominalTime(t.Next) || m.budget <= 0 {
 			break
 		}
 		m.rewindSchedule(all[done], t)
@@ -61,16 +62,16 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 	w := &m.timeRewind
 	m.budget -= 1 + len(s.ledger.blocks) + s.size()/rewindBytes
 	m.noteEarlyTicks(s)
-	pausedAhead := slices.ContainsFunc(s.gaps, func(r tickRange) bool { return max(r.first, r.last) > w.to })
+	pausedAhead := slices.ContainsFunc(s.pauseGaps, func(r tickRange) bool { return max(r.first, r.last) > w.to })
 	if pausedAhead {
-		s.gaps = nil
+		s.pauseGaps = nil
 	}
 	if !s.paused && s.progress.ended == NotEnded && (s.next == 0 || s.next > w.to || pausedAhead) {
-		m.schedules.arm(s, t.Next, t.Due)
+		m.schedules.setNextTick(s, t.Next, t.Due)
 	}
 	s.queued.due = w.past(s.queued.due)
 	s.notes.rewind(w)
-	w.events(&s.runs.success.Created, &s.runs.success.Ended)
+	w.events(&s.runs.lastSuccess.Created, &s.runs.lastSuccess.Ended)
 	for i := range s.runs.ended {
 		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
 	}
@@ -81,11 +82,12 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 	}
 }
 
-// noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed ticks did not run, and separate the
-// ranges. If the ledger no longer reaches back to the jump, the first range starts at timeRewind.began.
+// noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed
+// ticks did not run, and separate the ranges. If the ledger no longer reaches back to the jump, the
+// first range starts at timeRewind.wrongSince.
 func (m *Machine) noteEarlyTicks(s *schedule) {
 	w := &m.timeRewind
-	early := slices.DeleteFunc(s.early, func(r tickRange) bool { return r.last <= w.to })
+	early := slices.DeleteFunc(s.earlyTicks, func(r tickRange) bool { return r.last <= w.to })
 	open, trimmed := false, len(s.ledger.blocks) > 0 && s.ledger.blocks[0].first > 1
 	for i := range s.ledger.blocks {
 		entries, err := s.ledger.blocks[i].entries()
@@ -101,7 +103,7 @@ func (m *Machine) noteEarlyTicks(s *schedule) {
 			case open && e.Nominal >= early[last].first:
 				early[last].last = max(early[last].last, e.Nominal)
 			case trimmed:
-				early, open = append(early, tickRange{min(e.Nominal, max(w.began-w.began%second, s.created)), e.Nominal}), true
+				early, open = append(early, tickRange{min(e.Nominal, max(w.wrongSince-w.wrongSince%second, s.created)), e.Nominal}), true
 			default:
 				early, open = append(early, tickRange{e.Nominal, e.Nominal}), true
 			}
@@ -113,5 +115,5 @@ func (m *Machine) noteEarlyTicks(s *schedule) {
 		n := len(early)
 		early[n-2].last = max(early[n-2].last, early[n-1].last)
 	}
-	s.early = early
+	s.earlyTicks = early
 }

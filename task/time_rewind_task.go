@@ -107,7 +107,7 @@ func (m *Machine) rewindTask(s slot, r *record) {
 			m.armCancellation(r.id, st.cancel)
 		}
 	}
-	if r.flags&flagUnique != 0 { // recompute the unique window, as loading the task does
+	if r.flags&flagHoldsUnique != 0 { // recompute the unique window, as loading the task does
 		c, q := m.coldOf(r), m.queueOf(r)
 		m.takeKey(q, makeUniqueKey(q.number, c.uniqueKey), r.id, c.windowEnd(r.enqueued)-m.now)
 	}

@@ -327,7 +327,7 @@ func (m *Machine) placeFirst(rec *record) {
 // priority. A task that holds an ordered singleton key goes to the front instead, because it blocks
 // the key's other tasks.
 func (m *Machine) placeLast(rec *record) {
-	holdsKey := rec.flags&flagHoldsKey != 0
+	holdsKey := rec.flags&flagHoldsSingleton != 0
 
 	// A new task is ready from its enqueue time, and a pending one keeps its ready time.
 	becomesReady := rec.state != None && rec.state != Pending

@@ -13,7 +13,7 @@ type uniqueKey [16]byte
 
 // uniqueEntry records the holder of a unique key.
 //
-// Invariant: the entry exists while its holder is live with flagUnique, which a dead letter never has, and at least until its window ends.
+// Invariant: the entry exists while its holder is live with flagHoldsUnique, which a dead letter never has, and at least until its window ends.
 type uniqueEntry struct {
 	holder ID
 	until  Time // end of its window, or 0
@@ -55,7 +55,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 		if ended {
 			return Item{}, 0, true
 		}
-		if s := m.index.get(e.holder); !m.inProgress(m.tasks.at(s)) {
+		if s := m.index.get(e.holder); !m.isInProgress(m.tasks.at(s)) {
 			return Item{}, s, true
 		}
 	case UniqueDebounce: // Machine.debounce has already handled a holder that keeps the key
@@ -119,7 +119,7 @@ func (m *Machine) protectUniqueWindows() {
 
 // releaseUnique releases the key of a task that has ended. The key's entry remains until the key's window ends.
 func (m *Machine) releaseUnique(r *record) {
-	if r.flags&flagUnique == 0 {
+	if r.flags&flagHoldsUnique == 0 {
 		return
 	}
 	m.tasks.setUnique(r, false)
@@ -164,7 +164,7 @@ func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 		return false
 	}
 	r := m.tasks.at(s)
-	return r.flags&flagUnique != 0 && makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey) == key
+	return r.flags&flagHoldsUnique != 0 && makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey) == key
 }
 
 // windowEnded drops the entry of a key whose window and holder have both ended, and reports whether it did.
@@ -195,7 +195,7 @@ func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
 
 // yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key when t is enqueued with it.
 func (m *Machine) yieldsKey(r *record, t *NewTask) bool {
-	return t.UniqueMode == UniqueDebounce && (m.inProgress(r) || m.isOtherKind(r, t) || m.isBeyondTemplate(r, t))
+	return t.UniqueMode == UniqueDebounce && (m.isInProgress(r) || m.isOtherKind(r, t) || m.isBeyondTemplate(r, t))
 }
 
 // DebouncedBy returns the task that would receive the payload of t, or 0.
@@ -228,7 +228,7 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	s := m.index.get(holder)
 	r := m.tasks.at(s)
-	if !q.admitsPayload(r, len(t.Payload)) {
+	if !q.admitsPayloadChange(r, len(t.Payload)) {
 		return Item{ID: r.id, Code: QueueFull}, true
 	}
 	m.touch(s, r)

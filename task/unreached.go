@@ -25,17 +25,23 @@ func (m *Machine) noteUnreached(slot slot, rec *record, outcome *Outcome) {
 	// The queue remembers the newest lease that is known to have reached a handler. A released or
 	// lost lease does not show whether the handler was reached.
 	index := &m.queueOf(rec).unreached
-	if !outcome.isUnreached() && outcome.Kind != OutcomeRelease && outcome.Kind != OutcomeLost {
+	reachedHandler := !outcome.isUnreached() &&
+		outcome.Kind != OutcomeRelease && outcome.Kind != OutcomeLost
+	if reachedHandler {
 		index.reached = max(index.reached, m.tasks.extra(rec).token)
 	}
 
 	// Below levelUnreachedTime, only the tasks of schedules have a series.
-	scheduled := rec.flags&flagScheduled != 0
-	if m.level < LevelUnreached || (!scheduled && m.level < levelUnreachedTime) {
+	createdBySchedule := rec.flags&flagFromSchedule != 0
+	if m.level < LevelUnreached || (!createdBySchedule && m.level < levelUnreachedTime) {
 		return
 	}
-	if !scheduled && rec.cold == 0 && !outcome.isUnreached() {
-		return // a task without cold fields has no series to end
+
+	// The series is one of the task's optional, or cold, fields. A task without them has no series to
+	// end.
+	hasColdFields := rec.cold != 0
+	if !createdBySchedule && !hasColdFields && !outcome.isUnreached() {
+		return
 	}
 
 	cold := m.coldOf(rec)

@@ -59,12 +59,12 @@ func (c *CancelWorkflow) decode(r *reader)       { c.ID = ID(r.uint()) }
 // EnqueueGraph implements Command.
 
 func (*EnqueueGraph) opcode() opcode      { return opEnqueueGraph }
-func (c *EnqueueGraph) level() uint32     { return max(LevelFeatures, levelOf(c.Tasks)) }
+func (c *EnqueueGraph) level() uint32     { return max(LevelFeatures, levelOfTasks(c.Tasks)) }
 func (c *EnqueueGraph) creates() creation { return creation{tasks: len(c.Tasks)} }
 
 func (c *EnqueueGraph) needs(walk *needWalk) {
 	for i := range c.Tasks {
-		walk.yield(walk.newTask(&c.Tasks[i]))
+		walk.yield(walk.needOfTask(&c.Tasks[i]))
 	}
 }
 
@@ -87,29 +87,29 @@ func (c *EnqueueGraph) apply(m *Machine) Result {
 // graphCheck accumulates what the members that have been checked would change. Each member is
 // checked as if the earlier ones had been created.
 type graphCheck struct {
-	queues  map[string]struct{}       // the queues to create
-	planned newQueues                 // the number of those queues under each quota
-	added   map[string]quotaUsage     // the additional usage of each queue
-	keys    map[queueNameKey]struct{} // the unique keys that members take
-	parents []ID                      // the tasks outside the graph that members wait for
+	queuesToCreate map[string]struct{}       // the queues to create
+	planned        newQueues                 // the number of those queues under each quota
+	addedUsage     map[string]quotaUsage     // the additional usage of each queue
+	keys           map[queueNameKey]struct{} // the unique keys that members take
+	parents        []ID                      // the tasks outside the graph that members wait for
 
 	// victims has an item for each existing task that a member would replace through its unique key.
 	// No member may depend on such a task, so the item is the refusal to return if the task's ID
 	// turns out to be in parents.
 	victims []Item
 
-	// ending is a schedule whose live tasks are treated as if they had ended, or nil.
+	// endingSchedule is a schedule whose live tasks are treated as if they had ended, or nil.
 	// wouldAcceptGroup sets it to learn whether the schedule's next group would fit without those
 	// tasks.
-	ending *schedule
+	endingSchedule *schedule
 }
 
 func newGraphCheck() graphCheck {
 	return graphCheck{
-		queues:  map[string]struct{}{},
-		planned: newQueues{},
-		added:   map[string]quotaUsage{},
-		keys:    map[queueNameKey]struct{}{},
+		queuesToCreate: map[string]struct{}{},
+		planned:        newQueues{},
+		addedUsage:     map[string]quotaUsage{},
+		keys:           map[queueNameKey]struct{}{},
 	}
 }
 
@@ -131,7 +131,8 @@ func (m *Machine) checkGraph(check *graphCheck, tasks []NewTask) Result {
 			return Result{Code: ResolveAgain}
 		}
 		if item.Code != OK {
-			item.Other = uint64(i + 1)
+			position := uint64(i + 1)
+			item.Other = position
 			return Result{Code: item.Code, Items: []Item{item}}
 		}
 	}
@@ -172,7 +173,7 @@ func (m *Machine) checkMember(check *graphCheck, tasks []NewTask, i int) Item {
 	}
 
 	// Below levelQuotaAfterReplace, the quota ignores the room that a replaced task would free.
-	if m.level < levelQuotaAfterReplace && !check.admits(queue, task, nil /* replaced */) {
+	if m.level < levelQuotaAfterReplace && !check.chargeQuota(queue, task, nil /* replaced */) {
 		return Item{Code: QueueFull}
 	}
 	if code := m.checkMemberParents(check, task, i); code != OK {
@@ -183,7 +184,7 @@ func (m *Machine) checkMember(check *graphCheck, tasks []NewTask, i int) Item {
 	if refusal.Code != OK {
 		return refusal
 	}
-	if m.level >= levelQuotaAfterReplace && !check.admits(queue, task, replaced) {
+	if m.level >= levelQuotaAfterReplace && !check.chargeQuota(queue, task, replaced) {
 		return Item{Code: QueueFull}
 	}
 	return Item{}
@@ -192,17 +193,17 @@ func (m *Machine) checkMember(check *graphCheck, tasks []NewTask, i int) Item {
 // planGraphQueue checks that a queue can be created along with the graph's other new queues, and
 // adds it to them. It evicts idle queues if that is needed to make room.
 func (m *Machine) planGraphQueue(check *graphCheck, name string, tasks []NewTask) Code {
-	_, planned := check.queues[name]
+	_, planned := check.queuesToCreate[name]
 	if !planned && !m.admitsQueue(name, check.planned) {
 		return QuotaExceeded
 	}
-	check.queues[name] = struct{}{}
+	check.queuesToCreate[name] = struct{}{}
 
 	// An existing queue of the graph is spared, because it would have to be created again.
 	usedByGraph := func(queue string) bool {
 		return slices.ContainsFunc(tasks, func(t NewTask) bool { return t.Queue == queue })
 	}
-	if !m.evictForQueues(len(check.queues), usedByGraph) {
+	if !m.evictForQueues(len(check.queuesToCreate), usedByGraph) {
 		return TooManyQueues
 	}
 	return OK
@@ -258,7 +259,8 @@ func (m *Machine) checkMemberKey(
 	key := makeUniqueKey(queue.number, task.UniqueKey)
 	m.sweepHolder(key, check.parents)
 	conflict, victim, free := m.claim(key, task.UniqueMode)
-	if entry := m.unique[key]; check.ending != nil && m.isLive(check.ending, entry.holder) {
+	entry := m.unique[key]
+	if check.endingSchedule != nil && m.isLive(check.endingSchedule, entry.holder) {
 		conflict, victim, free = m.claimOf(entry, true /* ended */, task.UniqueMode)
 	}
 
@@ -279,23 +281,23 @@ func (m *Machine) checkMemberKey(
 	return Item{}, replaced
 }
 
-// admits counts a member against the quota of its queue. It reports whether the member fits once
-// the preceding members are added and the task that it replaces is removed. queue is nil if it does
-// not exist yet.
-func (g *graphCheck) admits(queue *queue, task *NewTask, replaced *record) bool {
-	before := g.added[task.Queue]
+// chargeQuota counts a member against the quota of its queue. It reports whether the member fits
+// once the preceding members are added and the task that it replaces is removed. queue is nil if it
+// does not exist yet.
+func (g *graphCheck) chargeQuota(queue *queue, task *NewTask, replaced *record) bool {
+	before := g.addedUsage[task.Queue]
 	if replaced != nil {
-		// These unsigned values may wrap around below zero. That cancels out when admitsMore adds the
-		// queue's current usage, which includes the replaced task.
+		// These unsigned values may wrap around below zero. That cancels out when admitsAfterAdding
+		// adds the queue's current usage, which includes the replaced task.
 		before.tasks--
 		before.bytes -= uint64(replaced.payloadLen)
 	}
 
-	g.added[task.Queue] = quotaUsage{
+	g.addedUsage[task.Queue] = quotaUsage{
 		tasks: before.tasks + 1,
 		bytes: before.bytes + uint64(len(task.Payload)),
 	}
-	return queue == nil || queue.admitsMore(before, len(task.Payload))
+	return queue == nil || queue.admitsAfterAdding(before, len(task.Payload))
 }
 
 // acceptGraph creates the workflow and the tasks of a graph that checkGraph has not refused. tick

@@ -20,7 +20,7 @@ func compileError(env *cel.Env, text string, issues *cel.Issues) error {
 		oneLine := strings.ReplaceAll(corrected, "\n", " ")
 		return fmt.Errorf("the filter uses SQL operators: write %s", oneLine)
 	}
-	return describe(issues, text)
+	return describeIssues(issues, text)
 }
 
 // compiles reports whether CEL can parse and type-check an expression.
@@ -33,9 +33,9 @@ func compiles(env *cel.Env, text string) bool {
 	return issues.Err() == nil
 }
 
-// sqlWord matches an SQL operator. It also matches string literals and CEL operators, so that
-// fromSQL leaves their contents unchanged.
-var sqlWord = regexp.MustCompile(
+// sqlOperatorOrLiteral matches an SQL operator. It also matches string literals and CEL operators,
+// so that fromSQL leaves their contents unchanged.
+var sqlOperatorOrLiteral = regexp.MustCompile(
 	`"(?:[^"\\]|\\.)*"` + // a string in double quotes
 		`|'(?:[^'\\]|\\.)*'` + // a string in single quotes
 		`|[=!<>]=` + // a CEL operator that contains =
@@ -44,7 +44,7 @@ var sqlWord = regexp.MustCompile(
 
 // fromSQL replaces SQL operators with their CEL equivalents.
 func fromSQL(text string) string {
-	return sqlWord.ReplaceAllStringFunc(text, func(word string) string {
+	return sqlOperatorOrLiteral.ReplaceAllStringFunc(text, func(word string) string {
 		switch strings.ToLower(word) {
 		case "=":
 			return "=="
@@ -64,9 +64,9 @@ func fromSQL(text string) string {
 // maxIssues is the maximum number of errors that are reported for one expression.
 const maxIssues = 3
 
-// describe formats compilation errors and their positions as a single line. If the expression has
-// an unknown name, the error also lists the fields that a filter can use.
-func describe(issues *cel.Issues, text string) error {
+// describeIssues formats compilation errors and their positions as a single line. If the expression
+// has an unknown name, the error also lists the fields that a filter can use.
+func describeIssues(issues *cel.Issues, text string) error {
 	var problems []string
 	listFields := false
 	for i, issue := range issues.Errors() {
@@ -83,7 +83,7 @@ func describe(issues *cel.Issues, text string) error {
 		if message != issue.Message {
 			listFields = true
 		}
-		problems = append(problems, positionOf(issue, text)+": "+reword(message)+hint(message))
+		problems = append(problems, positionOf(issue, text)+": "+reword(message)+hintFor(message))
 	}
 
 	summary := "invalid filter at " + strings.Join(problems, "; at ")
@@ -133,8 +133,8 @@ var hints = []struct{ in, say string }{
 	{"token recognition error at: '“", `enclose strings in straight quotes, "…"`},
 }
 
-// hint returns the advice to append to one of CEL's error messages, or "" if there is none.
-func hint(message string) string {
+// hintFor returns the advice to append to one of CEL's error messages, or "" if there is none.
+func hintFor(message string) string {
 	for _, h := range hints {
 		if strings.Contains(message, h.in) {
 			return ": " + h.say

@@ -108,7 +108,7 @@ func terms(e ast.Expr) []ast.Expr {
 type compiler struct {
 	patterns patterns
 
-	long bool // the expression exceeds maxPatterns, so CEL must track the cost of its regular expressions
+	long bool // the expression exceeds maxShortLength, so CEL must track the cost of its regular expressions
 	sort bool // only a task.Sort is known; conditions on other fields are undecided
 	part Part // the part of a task that the last compiled condition needs
 	work int  // the number of strings that the last compiled condition scans

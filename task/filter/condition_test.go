@@ -68,8 +68,8 @@ func TestConditionsAgreeWithCEL(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		if f.quick.complete != whole {
-			t.Errorf("%s takes CEL: %t, want %t", text, !f.quick.complete, !whole)
+		if f.conditions.complete != whole {
+			t.Errorf("%s takes CEL: %t, want %t", text, !f.conditions.complete, !whole)
 		}
 		for i := range tasks {
 			x := &tasks[i]
@@ -183,8 +183,8 @@ func TestLabelReturnsRequiredLabel(t *testing.T) {
 
 // TestLongPatternUsesCEL checks that CEL, which limits the cost, evaluates the regular expressions of a long filter.
 func TestLongPatternUsesCEL(t *testing.T) {
-	f, err := Compile(`error.matches("[` + strings.Repeat("ab", maxPatterns/2) + `]")`)
-	if err != nil || f.quick.complete {
-		t.Errorf("evaluated without CEL: got %t (%v), want false", f.quick.complete, err)
+	f, err := Compile(`error.matches("[` + strings.Repeat("ab", maxShortLength/2) + `]")`)
+	if err != nil || f.conditions.complete {
+		t.Errorf("evaluated without CEL: got %t (%v), want false", f.conditions.complete, err)
 	}
 }

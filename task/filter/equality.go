@@ -83,17 +83,17 @@ func (q quotedText) condition(s *subject) verdict { return verdictOf(q.in(s.task
 // Prefilters returns the functions that report whether a finished task may match, given its stored
 // bytes. A function is nil if it could reject no task.
 func (j *Judge) Prefilters() (byRecord func(record []byte) bool, byPayload func(record, payload []byte) bool) {
-	if len(j.filter.quick.inRecord) > 0 {
+	if len(j.filter.conditions.inRecord) > 0 {
 		byRecord = j.recordMayMatch
 	}
-	if len(j.filter.quick.quoted) > 0 || j.Sifts() {
+	if len(j.filter.conditions.quoted) > 0 || j.Sifts() {
 		byPayload = j.payloadMayMatch
 	}
 	return byRecord, byPayload
 }
 
 func (j *Judge) recordMayMatch(record []byte) bool {
-	for _, stored := range j.filter.quick.inRecord {
+	for _, stored := range j.filter.conditions.inRecord {
 		if !bytes.Contains(record, stored) {
 			return false
 		}
@@ -102,7 +102,7 @@ func (j *Judge) recordMayMatch(record []byte) bool {
 }
 
 func (j *Judge) payloadMayMatch(record, payload []byte) bool {
-	for _, text := range j.filter.quick.quoted {
+	for _, text := range j.filter.conditions.quoted {
 		if !text.in(payload, &j.subject) {
 			return false
 		}

@@ -27,11 +27,11 @@ const (
 	// costLimit is the maximum cost of one evaluation, in CEL's units: about one per step, and one
 	// per ten characters that a string function reads.
 	costLimit = 200_000
-	// maxPatterns is a length in bytes, not a number of patterns. In an expression of at most this
-	// length, the regular expressions cannot exceed costLimit, given that the longest string field has
-	// about 4 KiB. They can therefore run as conditions. In a longer expression they are left to CEL,
-	// which tracks their cost.
-	maxPatterns = 1 << 10
+	// maxShortLength is the length in bytes up to which an expression is short. The regular
+	// expressions in a short expression cannot exceed costLimit, given that the longest string field
+	// has about 4 KiB. They can therefore run as conditions. In a longer expression they are left to
+	// CEL, which tracks their cost.
+	maxShortLength = 1 << 10
 	// maxDepth is the maximum nesting depth of an expression.
 	maxDepth = 50
 )
@@ -43,26 +43,26 @@ var ErrCost = errors.New("the filter is too expensive to evaluate for this task:
 type Filter struct {
 	text string
 
-	// quick has the terms of the expression that can be evaluated without CEL.
-	quick conditions
+	// conditions has the terms of the expression that can be evaluated without CEL.
+	conditions conditions
 	// program evaluates the whole expression. It is nil if the filter selects all tasks.
 	program cel.Program
-	// mixed is a variant of program that allows arithmetic between an integer and a double, which
-	// standard CEL rejects. It runs only after program has failed. It is nil if the expression has no
-	// arithmetic, or if the conditions cover all of it.
-	mixed cel.Program
+	// mixedProgram is a variant of program that allows arithmetic between an integer and a double,
+	// which standard CEL rejects. It runs only after program has failed. It is nil if the expression
+	// has no arithmetic, or if the conditions cover all of it.
+	mixedProgram cel.Program
 
-	// needs is how much of a task the expression reads. Each Part includes the earlier ones.
-	needs Part
+	// neededPart is how much of a task the expression reads. Each Part includes the earlier ones.
+	neededPart Part
 
 	readsError bool // the expression refers to a task's error message
 
 	// searches has the parsed argument of each call of search() in the expression, by its text.
 	searches map[string]textSearch
 
-	// readable reports whether search() may read the contents of a queue's tasks, and not only their
-	// metadata. If it is nil, all queues are readable. RestrictSearch sets it.
-	readable func(queue string) bool
+	// isReadable reports whether search() may read the contents of a queue's tasks, and not only
+	// their metadata. If it is nil, all queues are readable. RestrictSearch sets it.
+	isReadable func(queue string) bool
 }
 
 // Compile compiles a boolean expression. An empty expression selects all tasks. Errors give the
@@ -82,17 +82,17 @@ func (f *Filter) All() bool { return f == nil || f.program == nil }
 
 // NeedsPayload reports whether evaluating the expression requires payloads.
 func (f *Filter) NeedsPayload() bool {
-	return f != nil && (f.needs == Payload || len(f.searches) > 0)
+	return f != nil && (f.neededPart == Payload || len(f.searches) > 0)
 }
 
 // ReadsContents reports whether the expression refers to payloads or error messages. Calls of
 // search() do not count, because RestrictSearch can limit them to metadata.
 func (f *Filter) ReadsContents() bool {
-	return f != nil && (f.needs == Payload || f.readsError)
+	return f != nil && (f.neededPart == Payload || f.readsError)
 }
 
 // Label returns a label that every matching task has. Its key is empty if no such label is known.
-func (f *Filter) Label() task.Label { return f.quick.label }
+func (f *Filter) Label() task.Label { return f.conditions.label }
 
 // compile implements Compile if strict is set, and otherwise Stored.
 func compile(text string, strict bool) (*Filter, error) {
@@ -178,7 +178,7 @@ func (f *Filter) noteFields(ast *cel.Ast) {
 	for _, reference := range ast.NativeRep().ReferenceMap() {
 		// A leading dot, as in .payload, selects a field that a loop variable shadows.
 		name := strings.TrimPrefix(reference.Name, ".")
-		f.needs = max(f.needs, fields[name].part)
+		f.neededPart = max(f.neededPart, fields[name].part)
 		if name == errorField {
 			f.readsError = true
 		}
@@ -188,9 +188,9 @@ func (f *Filter) noteFields(ast *cel.Ast) {
 // plan builds the conditions and the CEL programs for a checked expression.
 func (f *Filter) plan(env *cel.Env, ast *cel.Ast) error {
 	root := ast.NativeRep().Expr()
-	long := len(f.text) > maxPatterns
+	long := len(f.text) > maxShortLength
 	constants := patterns{} // the regular expressions, which the conditions and programs share
-	f.quick = conditionsOf(root, long, constants)
+	f.conditions = conditionsOf(root, long, constants)
 
 	// Planning fails if a function rejects a constant argument, such as an invalid regular
 	// expression.
@@ -198,11 +198,12 @@ func (f *Filter) plan(env *cel.Env, ast *cel.Ast) error {
 	var err error
 	f.program, err = newProgram(env, ast, stoppable)
 	if err != nil {
-		return fmt.Errorf("the filter cannot be evaluated: %w%s", err, hint(err.Error()))
+		return fmt.Errorf("the filter cannot be evaluated: %w%s", err, hintFor(err.Error()))
 	}
 
-	if !f.quick.complete && hasArithmetic(root) {
-		f.mixed, err = newProgram(env, ast, stoppable, cel.CustomDecoratorV2(mixedArithmetic))
+	if !f.conditions.complete && hasArithmetic(root) {
+		mixing := cel.CustomDecoratorV2(mixedArithmetic)
+		f.mixedProgram, err = newProgram(env, ast, stoppable, mixing)
 		if err != nil {
 			return fmt.Errorf("the filter cannot be evaluated: %w", err)
 		}

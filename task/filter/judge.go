@@ -26,9 +26,9 @@ import (
 // Judge evaluates a filter for one task after another, at a fixed time. It is not safe for
 // concurrent use.
 type Judge struct {
-	filter  *Filter
-	subject subject   // the current task, and the state of its evaluation
-	sorted  task.Task // a placeholder task that Chance fills from a task.Sort
+	filter      *Filter
+	subject     subject   // the current task, and the state of its evaluation
+	placeholder task.Task // a placeholder task that Chance fills from a task.Sort
 }
 
 // At returns a Judge that evaluates the filter at the given time. checkCancel is typically a
@@ -42,14 +42,16 @@ func (f *Filter) At(now task.Time, checkCancel func() error) *Judge {
 		subject: subject{
 			now:      now,
 			searches: f.searches,
-			readable: f.readable,
+			readable: f.isReadable,
 			limits:   limits{checkCancel: checkCancel},
 		},
 	}
 }
 
 // Match is Judge.Match for a single task.
-func (f *Filter) Match(candidate *task.Task, now task.Time, checkCancel func() error) (bool, error) {
+func (f *Filter) Match(
+	candidate *task.Task, now task.Time, checkCancel func() error,
+) (bool, error) {
 	return f.At(now, checkCancel).Match(candidate)
 }
 
@@ -57,7 +59,7 @@ func (f *Filter) Match(candidate *task.Task, now task.Time, checkCancel func() e
 // as a label, it does not match unless the rest of the expression determines the result. The only
 // errors are ErrCost and the error of the checkCancel function that was passed to At.
 func (j *Judge) Match(candidate *task.Task) (bool, error) {
-	for part := range j.filter.quick.quick {
+	for part := range j.filter.conditions.quick {
 		if !j.May(candidate, Part(part)) {
 			return false, nil
 		}
@@ -72,14 +74,14 @@ func (j *Judge) Chance(sort *task.Sort) task.Chance {
 		return task.FullChance
 	}
 
-	j.sorted.Queue = sort.Queue
-	j.sorted.Kind = sort.Kind
-	j.sorted.State = sort.State
-	j.sorted.Priority = sort.Priority
-	j.reset(&j.sorted)
+	j.placeholder.Queue = sort.Queue
+	j.placeholder.Kind = sort.Kind
+	j.placeholder.State = sort.State
+	j.placeholder.Priority = sort.Priority
+	j.reset(&j.placeholder)
 	j.subject.failed = sort.Failed
 
-	verdict := j.filter.quick.bySort(&j.subject)
+	verdict := j.filter.conditions.bySort(&j.subject)
 	switch {
 	case j.subject.stopErr != nil || verdict == undecided:
 		return task.SomeChance
@@ -94,7 +96,7 @@ func (j *Judge) Chance(sort *task.Sort) task.Chance {
 // if it reads a long payload.
 func (j *Judge) May(candidate *task.Task, part Part) bool {
 	j.subject.task = candidate
-	for _, condition := range j.filter.quick.quick[part] {
+	for _, condition := range j.filter.conditions.quick[part] {
 		if condition(&j.subject) != yes {
 			return false
 		}
@@ -104,7 +106,7 @@ func (j *Judge) May(candidate *task.Task, part Part) bool {
 
 // Asks reports whether May needs the given part of a task.
 func (j *Judge) Asks(part Part) bool {
-	conditions := &j.filter.quick
+	conditions := &j.filter.conditions
 	if len(conditions.quick[part]) > 0 {
 		return true
 	}
@@ -114,27 +116,27 @@ func (j *Judge) Asks(part Part) bool {
 
 // Sure reports whether a task is certain to match once it has passed May for the parts before
 // Payload. The caller then needs neither the payload nor Decide.
-func (j *Judge) Sure() bool { return j.decided() && j.filter.quick.search == "" }
+func (j *Judge) Sure() bool { return j.isDecidedByMay() && j.filter.conditions.search == "" }
 
-// decided reports whether a task matches if May holds for all its parts.
-func (j *Judge) decided() bool {
+// isDecidedByMay reports whether a task matches if May holds for all its parts.
+func (j *Judge) isDecidedByMay() bool {
 	if j.filter.program == nil {
 		return true
 	}
-	conditions := &j.filter.quick
+	conditions := &j.filter.conditions
 	return conditions.complete && len(conditions.slow) == 0
 }
 
 // Decide completes Match for a task that has passed May for every part.
 func (j *Judge) Decide(candidate *task.Task) (bool, error) {
-	if j.decided() {
+	if j.isDecidedByMay() {
 		return true, nil
 	}
 	if err := j.subject.checkCancel(); err != nil {
 		return false, err
 	}
 
-	conditions := &j.filter.quick
+	conditions := &j.filter.conditions
 	j.reset(candidate)
 	j.subject.found = conditions.search // May has matched it, so CEL need not search again
 
@@ -187,9 +189,9 @@ func (j *Judge) evaluate() (bool, error) {
 
 	// Standard CEL has no arithmetic between an integer and a double. Try the program that allows it
 	// (arithmetic.go), with the payload's integers exact again.
-	if err != nil && j.filter.mixed != nil && subject.stopErr == nil && !tooCostly(err) {
+	if err != nil && j.filter.mixedProgram != nil && subject.stopErr == nil && !isTooCostly(err) {
 		subject.rounded = false
-		result, _, err = j.filter.mixed.Eval(subject)
+		result, _, err = j.filter.mixedProgram.Eval(subject)
 	}
 
 	switch {
@@ -198,7 +200,7 @@ func (j *Judge) evaluate() (bool, error) {
 	case err == nil:
 		matches, ok := result.Value().(bool)
 		return ok && matches, nil
-	case tooCostly(err):
+	case isTooCostly(err):
 		return false, ErrCost
 	}
 	// Any other error, such as a missing label, means that the task does not match.
@@ -213,8 +215,8 @@ func (s *subject) endEvaluation() {
 	s.built = 0
 }
 
-// tooCostly reports whether CEL has cancelled an evaluation, as it does at costLimit.
-func tooCostly(err error) bool {
+// isTooCostly reports whether CEL has cancelled an evaluation, as it does at costLimit.
+func isTooCostly(err error) bool {
 	var cancelled interpreter.EvalCancelledError
 	return errors.As(err, &cancelled)
 }

@@ -12,7 +12,7 @@ import (
 var endless = []string{
 	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b")`,
 	// A long filter is evaluated by CEL.
-	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b") || kind == "` + strings.Repeat("x", maxPatterns) + `"`,
+	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b") || kind == "` + strings.Repeat("x", maxShortLength) + `"`,
 	`labels.all(k, error.matches(labels[k]))`,
 }
 

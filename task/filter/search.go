@@ -280,6 +280,6 @@ func (s *subject) searched() map[string]bool {
 // RestrictSearch limits search() to metadata in the queues for which readable returns false. Call it before the filter is used.
 func (f *Filter) RestrictSearch(readable func(queue string) bool) {
 	if f != nil {
-		f.readable = readable
+		f.isReadable = readable
 	}
 }

@@ -69,12 +69,12 @@ func (s *sieve) passes(folded []byte) bool {
 }
 
 // Sifts reports whether MayEncoded can reject any task.
-func (j *Judge) Sifts() bool { return len(j.filter.quick.sieve.needles) > 0 }
+func (j *Judge) Sifts() bool { return len(j.filter.conditions.sieve.needles) > 0 }
 
 // MayEncoded reports whether a task may match, given its payload and a record that contains its labels, keys and errors verbatim. Queue
 // and kind may be empty if the record contains them. It does not allocate once its buffer has grown.
 func (j *Judge) MayEncoded(queue, kind string, record, payload []byte) bool {
 	b := append(append(append(j.subject.document[:0], queue...), kind...), record...)
 	j.subject.document = foldInPlace(appendUnescaped(b, payload))
-	return j.filter.quick.sieve.passes(j.subject.document)
+	return j.filter.conditions.sieve.passes(j.subject.document)
 }
