@@ -19,8 +19,8 @@ import (
 // The write that records the result or the final failure of "charge" removes the last two entries.
 //
 // A handler can also give an ordinary sleep such a name. Its worker then sets
-// JournalWrite.PlainSleep, and the entry is stored with plainSleepExtension. An extension is
-// optional data after an entry's name. Any other sleep with such a name is a backoff.
+// JournalWrite.PlainSleep, and the entry is stored with plainSleepExtension as optional data after
+// its name. Any other sleep with such a name is a backoff.
 //
 // An operator can end the backoffs early, so this file also applies the Retry command.
 
