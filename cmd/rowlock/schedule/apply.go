@@ -19,16 +19,26 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Applying a file has two phases. First, compare sends every schedule to the servers as a dry run,
-// so that an invalid one stops the command before anything has changed. Then store puts the
+// Applying a file has two phases. First, compareAll sends every schedule to the servers as a dry run,
+// so that an invalid one stops the command before anything has changed. Then storeChanges puts the
 // schedules that differ, and deletes those that are pruned. The second phase is not atomic, but the
 // same command continues it after a failure.
 //
 // An entry is a schedule that was read from a file. To prune is to delete the stored schedules that
 // are not among the entries. read.go parses the files, and changes.go finds the fields that differ.
+//
+// For example, suppose that the file has the schedules shop-a, shop-b and shop-c, and the command
+// has --prune --prefix shop-:
+//
+//	name     stored schedule       result      second phase
+//	shop-a   the same as the file  unchanged   nothing
+//	shop-b   differs               changed     put
+//	shop-c   none                  created     put
+//	shop-d   exists                deleted     delete, after all puts
+//	mail-a   exists                not listed  nothing, because it lacks the prefix
 
-// applied is the outcome for one schedule.
-type applied struct {
+// applyResult is the outcome for one schedule.
+type applyResult struct {
 	Name        string   `json:"name"`
 	Result      string   `json:"result"` // created, changed, unchanged, skipped or deleted
 	Fields      []string `json:"changed_fields,omitempty"`
@@ -134,38 +144,38 @@ func (a *applier) apply(
 	// Read payloads as they are stored, without decrypting them. A schedule whose payload is
 	// encrypted with an old key then counts as changed, and is stored again with the current key.
 	ctx = client.AsStored(ctx)
-	results, err := compare(ctx, c, entries)
+	results, err := compareAll(ctx, c, entries)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 
-	gone, err := a.pruned(ctx, c, entries, removed)
+	deletions, err := a.planDeletions(ctx, c, entries, removed)
 	if err != nil {
 		return err
 	}
 
 	// A file may be empty by accident, so it must not cause deletions without --allow-empty.
-	if len(gone) > 0 && emptyFile != "" && !a.allowEmpty {
+	if len(deletions) > 0 && emptyFile != "" && !a.allowEmpty {
 		return cli.Usagef(
 			"%s has no schedules, so --prune would delete %s: pass --allow-empty to do so; nothing was changed",
-			emptyFile, render.Count(len(gone), "schedule"))
+			emptyFile, render.Count(len(deletions), "schedule"))
 	}
 
 	printWarnings(a.p, results)
 	if !a.dryRun {
-		if len(gone) > 0 {
-			count := render.Count(len(gone), "schedule")
+		if len(deletions) > 0 {
+			count := render.Count(len(deletions), "schedule")
 			err := a.confirm.Ask(true /* destroys */, "delete %s missing from the file", count)
 			if err != nil {
 				return err
 			}
 		}
-		if err := store(ctx, c, entries, results, gone); err != nil {
+		if err := storeChanges(ctx, c, entries, results, deletions); err != nil {
 			return err
 		}
 	}
 
-	if err := a.print(append(results, gone...)); err != nil {
+	if err := a.print(append(results, deletions...)); err != nil {
 		return err
 	}
 	if a.dryRun && a.out.People() {
@@ -174,20 +184,20 @@ func (a *applier) apply(
 	return nil
 }
 
-// pruned returns the schedules to delete. For 'schedule apply --prune', those are the stored
+// planDeletions returns the schedules to delete. For 'schedule apply --prune', those are the stored
 // schedules that have the prefix and are not among the entries. Otherwise the candidates are the
 // schedules in removed, whose commands have left the crontab. Without --prune, they are kept with a
 // warning.
-func (a *applier) pruned(
+func (a *applier) planDeletions(
 	ctx context.Context, c *cli.Connection, entries []entry, removed []string,
-) (gone []applied, err error) {
+) (deletions []applyResult, err error) {
 	if a.prune && !a.importing {
-		return missing(ctx, c, entries, a.prefix)
+		return listPrunable(ctx, c, entries, a.prefix)
 	}
 
 	for _, name := range removed {
 		if a.prune {
-			gone = append(gone, applied{Name: name, Result: "deleted"})
+			deletions = append(deletions, applyResult{Name: name, Result: "deleted"})
 			continue
 		}
 		fmt.Fprintf(a.p.Stderr,
@@ -195,12 +205,14 @@ func (a *applier) pruned(
 				"if the line was removed or edited, run 'rowlock schedule delete %[1]s'.\n",
 			name)
 	}
-	return gone, nil
+	return deletions, nil
 }
 
 // readFiles combines the schedules of several files. It also returns the path of a file that has
 // none, if any.
-func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, emptyFile string, err error) {
+func readFiles(
+	p *cli.Program, paths []string, prune bool,
+) (all []entry, emptyFile string, err error) {
 	hasMorePages := func(e entry) bool { return e.morePages }
 	sources := map[string]string{} // the path of the file that has each name
 	for _, path := range paths {
@@ -215,7 +227,8 @@ func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, emptyFi
 
 		for _, entry := range entries {
 			if other, seen := sources[entry.GetName()]; seen {
-				return nil, "", fmt.Errorf("%s: the name %q is also in %s", path, entry.GetName(), other)
+				return nil, "", fmt.Errorf("%s: the name %q is also in %s",
+					path, entry.GetName(), other)
 			}
 			sources[entry.GetName()] = path
 		}
@@ -228,7 +241,7 @@ func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, emptyFi
 	return all, emptyFile, nil
 }
 
-func printWarnings(p *cli.Program, results []applied) {
+func printWarnings(p *cli.Program, results []applyResult) {
 	for _, result := range results {
 		for _, warning := range result.Warnings {
 			fmt.Fprintf(p.Stderr, "Warning: schedule %s: %s.\n", result.Name, warning)
@@ -236,7 +249,7 @@ func printWarnings(p *cli.Program, results []applied) {
 	}
 }
 
-func (a *applier) print(results []applied) error {
+func (a *applier) print(results []applyResult) error {
 	return a.out.Print(results, func(table *render.Table) {
 		table.Head("name", "result", "description")
 		for _, result := range results {
@@ -250,11 +263,13 @@ func (a *applier) print(results []applied) error {
 	})
 }
 
-// store puts the new and changed schedules, and then deletes the pruned schedules. In this order, a
-// renamed schedule is not lost if a put fails. results[i] is the result of comparing entries[i],
-// and gone lists the schedules to delete.
-func store(ctx context.Context, c *cli.Connection, entries []entry, results, gone []applied) error {
-	failed := func(name string, err error) error {
+// storeChanges puts the new and changed schedules, and then deletes the pruned schedules. In this
+// order, a renamed schedule is not lost if a put fails. results[i] is the result of comparing
+// entries[i], and deletions lists the schedules to delete.
+func storeChanges(
+	ctx context.Context, c *cli.Connection, entries []entry, results, deletions []applyResult,
+) error {
+	explain := func(name string, err error) error {
 		if err != nil {
 			return fmt.Errorf("schedule %s: %w; apply the file again to continue", name, err)
 		}
@@ -272,23 +287,24 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 		if response.GetSkipped() { // its last tick has passed since the comparison
 			results[i].Result = "skipped"
 		}
-		return failed(put.GetName(), err)
+		return explain(put.GetName(), err)
 	})
 	if err != nil {
 		return err
 	}
 
-	return forEachConcurrently(ctx, len(gone), func(ctx context.Context, i int) error {
-		req := &rowlockv1.DeleteScheduleRequest{Name: gone[i].Name, RequestId: cli.NewRequestID()}
+	return forEachConcurrently(ctx, len(deletions), func(ctx context.Context, i int) error {
+		name := deletions[i].Name
+		req := &rowlockv1.DeleteScheduleRequest{Name: name, RequestId: cli.NewRequestID()}
 		_, err := c.ScheduleAPI.DeleteSchedule(ctx, req)
-		return failed(gone[i].Name, err)
+		return explain(name, err)
 	})
 }
 
-// compare validates all schedules with a dry run on the servers, and reports what storing them
+// compareAll validates all schedules with a dry run on the servers, and reports what storing them
 // would change.
-func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied, error) {
-	results := make([]applied, len(entries))
+func compareAll(ctx context.Context, c *cli.Connection, entries []entry) ([]applyResult, error) {
+	results := make([]applyResult, len(entries))
 	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) (err error) {
 		if results[i], err = compareOne(ctx, c, entries[i]); err != nil {
 			return fmt.Errorf("schedule %s: %w", entries[i].GetName(), err)
@@ -299,9 +315,9 @@ func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied
 }
 
 // compareOne validates one schedule, and reports what storing it would change. It modifies the
-// entry, so that store later sends what was compared.
-func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applied, error) {
-	result := applied{Name: entry.GetName(), Result: "changed"}
+// entry, so that storeChanges later sends what was compared.
+func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applyResult, error) {
+	result := applyResult{Name: entry.GetName(), Result: "changed"}
 	req := &rowlockv1.GetScheduleRequest{Name: entry.GetName()}
 	response, err := c.ScheduleAPI.GetSchedule(ctx, req)
 	if err != nil && status.Code(err) != codes.NotFound {
@@ -362,8 +378,8 @@ func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, e
 		return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef()
 	}
 	hasPayloads := slices.ContainsFunc(from, hasPayload)
-	otherTasks := hasPayloads && !slices.EqualFunc(to, from, sameTask)
-	if stored == nil || stored.GetRedacted() || otherTasks {
+	tasksDiffer := hasPayloads && !slices.EqualFunc(to, from, sameTask)
+	if stored == nil || stored.GetRedacted() || tasksDiffer {
 		return nil, cli.Usagef(
 			"the API's list omits payloads, and no stored schedule has them: use 'rowlock schedule export'")
 	}
@@ -383,14 +399,14 @@ func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, e
 func keepSpacing(entry entry, stored *rowlockv1.Schedule) {
 	to, from := templates(entry), templates(stored)
 	for i := range min(len(to), len(from)) {
-		if compact(to[i].GetPayload()) == compact(from[i].GetPayload()) {
+		if compactJSON(to[i].GetPayload()) == compactJSON(from[i].GetPayload()) {
 			to[i].Payload = from[i].GetPayload()
 		}
 	}
 }
 
-// compact returns a payload without the spacing of its JSON, or unchanged if it is not JSON.
-func compact(payload []byte) string {
+// compactJSON returns a payload without the spacing of its JSON, or unchanged if it is not JSON.
+func compactJSON(payload []byte) string {
 	var b bytes.Buffer
 	if err := json.Compact(&b, payload); err != nil {
 		return string(payload)
@@ -398,10 +414,10 @@ func compact(payload []byte) string {
 	return b.String()
 }
 
-// missing returns the stored schedules that have the prefix and are not in entries.
-func missing(
+// listPrunable returns the stored schedules that have the prefix and are not in entries.
+func listPrunable(
 	ctx context.Context, c *cli.Connection, entries []entry, prefix string,
-) (gone []applied, err error) {
+) (deletions []applyResult, err error) {
 	stored, err := listAll(ctx, c, prefix)
 	if err != nil {
 		return nil, err
@@ -413,8 +429,8 @@ func missing(
 	}
 	for _, s := range stored {
 		if !kept[s.GetName()] {
-			gone = append(gone, applied{Name: s.GetName(), Result: "deleted"})
+			deletions = append(deletions, applyResult{Name: s.GetName(), Result: "deleted"})
 		}
 	}
-	return gone, nil
+	return deletions, nil
 }

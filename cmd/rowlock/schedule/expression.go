@@ -74,7 +74,7 @@ func normalizeLine(line string) string {
 func blank(text string) bool { return strings.TrimSpace(text) == "" }
 
 // expression applies --cron, --every, --dialect and --except to an expression. Times and excluded dates are replaced separately.
-func (s *schedulePut) expression(old string, setExcept bool) (string, error) {
+func (s *scheduleFlags) expression(old string, setExcept bool) (string, error) {
 	var times, excluded []string
 	for line := range strings.Lines(old) {
 		line = strings.TrimSuffix(line, "\n")

@@ -70,17 +70,17 @@ minute. With --deadline, those reports wait until the deadline too.`,
   rowlock schedule put digest mail --cron '30 8 * * mon-fri' --cron '0 10 * * sat,sun'
   rowlock schedule put payroll books --dialect quartz --cron '0 30 8 ? * 6L' --except '*-12-24..*-12-31'
   rowlock schedule put close-day --cron '0 1 * * *' --workflow close-day.json`,
-		Args: putArgs,
+		Args: checkPutArgs,
 	}
 
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	var put schedulePut
-	put.add(cmd.Flags())
+	var given scheduleFlags
+	given.add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		request, err := put.request(p, cmd.Flags(), args[0], args[1:])
+		request, err := given.requestFromFlags(p, cmd.Flags(), args[0], args[1:])
 		if err != nil {
 			return err
 		}
@@ -108,9 +108,9 @@ minute. With --deadline, those reports wait until the deadline too.`,
 	return cmd
 }
 
-// putArgs validates the arguments of 'schedule put'. It detects an unquoted cron expression, whose
-// remaining fields become extra arguments.
-func putArgs(cmd *cobra.Command, args []string) error {
+// checkPutArgs validates the arguments of 'schedule put'. It detects an unquoted cron expression,
+// whose remaining fields become extra arguments.
+func checkPutArgs(cmd *cobra.Command, args []string) error {
 	if err := cli.Args(1, -1)(cmd, args); err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func putArgs(cmd *cobra.Command, args []string) error {
 	return cli.Args(1, 2)(cmd, args)
 }
 
-// schedulePut contains the flags of 'schedule put' and 'schedule set'.
-type schedulePut struct {
+// scheduleFlags contains the flags of 'schedule put' and 'schedule set'.
+type scheduleFlags struct {
 	// When the schedule ticks.
 	cron    []string
 	dialect string
@@ -142,20 +142,20 @@ type schedulePut struct {
 	grace   time.Duration
 	overlap string
 
-	history uint32
-	runs    uint32   // --max-runs
-	failed  uint32   // --max-failures
-	within  cli.Days // --deadline
-	paused  bool
-	dryRun  bool
+	history     uint32
+	maxRuns     uint32
+	maxFailures uint32
+	deadline    cli.Days
+	paused      bool
+	dryRun      bool
 
-	// The template.
-	task  cli.TaskFlags
-	tasks *pflag.FlagSet // the flags that task has registered, which describe a single task
-	graph string         // path of the workflow file
+	// What each tick enqueues.
+	task         cli.TaskFlags
+	taskFlagSet  *pflag.FlagSet // the flags that the field above has registered
+	workflowFile string
 }
 
-func (s *schedulePut) add(flags *pflag.FlagSet) {
+func (s *scheduleFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&s.cron, "cron", nil,
 		"cron expression, such as '30 2 * * mon-fri' or @hourly; repeatable")
 	flags.StringVar(&s.dialect, "dialect", "",
@@ -182,25 +182,25 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 
 	flags.Uint32Var(&s.history, "history", 0,
 		"number of ticks to keep in the history, up to 1000 (default 100)")
-	flags.Uint32Var(&s.runs, "max-runs", 0, "stop after this many runs (default never)")
-	flags.Uint32Var(&s.failed, "max-failures", 0,
+	flags.Uint32Var(&s.maxRuns, "max-runs", 0, "stop after this many runs (default never)")
+	flags.Uint32Var(&s.maxFailures, "max-failures", 0,
 		"stop after this many consecutive dead letters (default never)")
-	flags.Var(&s.within, "deadline",
+	flags.Var(&s.deadline, "deadline",
 		"report a run as overdue if it has not succeeded this long after its tick, and don't report a missing worker before then; 0 for the default")
 
 	flags.BoolVar(&s.paused, "paused", false, "pause the schedule")
 	flags.BoolVar(&s.dryRun, "dry-run", false,
 		"validate the schedule and show its next ticks without saving it")
 
-	flags.StringVar(&s.graph, "workflow", "",
+	flags.StringVar(&s.workflowFile, "workflow", "",
 		"workflow file to submit on each tick, or - for stdin")
-	s.tasks = pflag.NewFlagSet("task", pflag.ContinueOnError)
-	s.task.Add(s.tasks)
+	s.taskFlagSet = pflag.NewFlagSet("task", pflag.ContinueOnError)
+	s.task.Add(s.taskFlagSet)
 
 	// For a schedule, the task flag --batch names a file instead of an existing batch.
-	batch := s.tasks.Lookup("batch")
+	batch := s.taskFlagSet.Lookup("batch")
 	batch.Usage = "batch file to submit on each tick, or - for stdin"
-	flags.AddFlagSet(s.tasks)
+	flags.AddFlagSet(s.taskFlagSet)
 
 	for _, name := range unsupportedTaskFlags {
 		_ = flags.MarkHidden(name)
@@ -210,7 +210,7 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 // readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from
 // the task flags and the queue argument. queueArgs has that argument, or is empty if it was
 // omitted.
-func (s *schedulePut) readTemplate(
+func (s *scheduleFlags) readTemplate(
 	p *cli.Program, flags *pflag.FlagSet, schedule *rowlockv1.Schedule, queueArgs []string,
 ) (err error) {
 	fileFlag := ""
@@ -230,7 +230,8 @@ func (s *schedulePut) readTemplate(
 	}
 
 	if len(queueArgs) > 0 {
-		return cli.Usagef("omit the queue %s: the --%s file specifies the queues", queueArgs[0], fileFlag)
+		return cli.Usagef("omit the queue %s: the --%s file specifies the queues",
+			queueArgs[0], fileFlag)
 	}
 	if other := s.changedTaskFlag(fileFlag); other != "" {
 		return cli.Usagef(
@@ -272,8 +273,8 @@ func readTemplateFile(p *cli.Program, flag, path string, schedule *rowlockv1.Sch
 // changedTaskFlag returns the name of a single-task flag that was set, ignoring the flag named
 // except. It returns "" if there is none. The exception is needed because --batch is registered as
 // a task flag.
-func (s *schedulePut) changedTaskFlag(except string) (name string) {
-	s.tasks.VisitAll(func(f *pflag.Flag) {
+func (s *scheduleFlags) changedTaskFlag(except string) (name string) {
+	s.taskFlagSet.VisitAll(func(f *pflag.Flag) {
 		if name == "" && f.Changed && f.Name != except {
 			name = f.Name
 		}
@@ -286,8 +287,8 @@ var unsupportedTaskFlags = []string{
 	"at", "depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure",
 }
 
-// request builds a complete schedule from the flags.
-func (s *schedulePut) request(
+// requestFromFlags builds a complete schedule from the flags.
+func (s *scheduleFlags) requestFromFlags(
 	p *cli.Program, flags *pflag.FlagSet, name string, queueArgs []string,
 ) (*rowlockv1.PutScheduleRequest, error) {
 	// For these flags, zero would silently select the default.
@@ -304,7 +305,7 @@ func (s *schedulePut) request(
 	}
 
 	schedule := &rowlockv1.Schedule{Name: name}
-	if err := s.change(flags, schedule); err != nil {
+	if err := s.applySettings(flags, schedule); err != nil {
 		return nil, err
 	}
 	if schedule.GetSpec().GetExpression() == "" {
@@ -313,11 +314,11 @@ func (s *schedulePut) request(
 	if err := s.readTemplate(p, flags, schedule, queueArgs); err != nil {
 		return nil, err
 	}
-	return s.put(schedule), nil
+	return s.putRequest(schedule), nil
 }
 
-// put returns the request that stores a schedule.
-func (s *schedulePut) put(schedule *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
+// putRequest returns the request that stores a schedule.
+func (s *scheduleFlags) putRequest(schedule *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
 	return &rowlockv1.PutScheduleRequest{
 		Name:            schedule.GetName(),
 		Spec:            schedule.GetSpec(),
@@ -336,9 +337,9 @@ func (s *schedulePut) put(schedule *rowlockv1.Schedule) *rowlockv1.PutScheduleRe
 	}
 }
 
-// change applies the timing and policy flags that were set to a schedule, and leaves the other
+// applySettings applies the timing and policy flags that were set to a schedule, and leaves the other
 // fields unchanged.
-func (s *schedulePut) change(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
+func (s *scheduleFlags) applySettings(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
 	for _, pair := range [][2]string{{"cron", "every"}, {"workflow", "batch"}} {
 		if err := cli.AtMostOne(flags, pair[0], pair[1]); err != nil {
 			return err
@@ -346,7 +347,8 @@ func (s *schedulePut) change(flags *pflag.FlagSet, schedule *rowlockv1.Schedule)
 	}
 	for _, flag := range unsupportedTaskFlags {
 		if flags.Changed(flag) {
-			return cli.Usagef("--%s does not apply to schedules: each tick creates a separate task", flag)
+			return cli.Usagef(
+				"--%s does not apply to schedules: each tick creates a separate task", flag)
 		}
 	}
 
@@ -356,10 +358,10 @@ func (s *schedulePut) change(flags *pflag.FlagSet, schedule *rowlockv1.Schedule)
 	if schedule.GetMisfire() == nil {
 		schedule.Misfire = &rowlockv1.Misfire{}
 	}
-	if err := s.times(flags, schedule.GetSpec()); err != nil {
+	if err := s.applyTiming(flags, schedule.GetSpec()); err != nil {
 		return err
 	}
-	if err := s.setDurations(flags, schedule); err != nil {
+	if err := s.applyDurations(flags, schedule); err != nil {
 		return err
 	}
 
@@ -367,19 +369,19 @@ func (s *schedulePut) change(flags *pflag.FlagSet, schedule *rowlockv1.Schedule)
 		schedule.HistoryTicks = s.history
 	}
 	if flags.Changed("max-runs") {
-		schedule.MaxRuns = s.runs
+		schedule.MaxRuns = s.maxRuns
 	}
 	if flags.Changed("max-failures") {
-		schedule.MaxFailures = s.failed
+		schedule.MaxFailures = s.maxFailures
 	}
 
 	// --paused can pause a schedule, but omitting it does not resume one.
 	schedule.Paused = schedule.GetPaused() || s.paused
-	return s.policies(flags, schedule)
+	return s.applyPolicies(flags, schedule)
 }
 
-// setDurations applies --jitter, --grace and --deadline.
-func (s *schedulePut) setDurations(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
+// applyDurations applies --jitter, --grace and --deadline.
+func (s *scheduleFlags) applyDurations(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
 	durations := []struct {
 		flag  string
 		value time.Duration
@@ -387,7 +389,7 @@ func (s *schedulePut) setDurations(flags *pflag.FlagSet, schedule *rowlockv1.Sch
 	}{
 		{"jitter", s.jitter, &schedule.Spec.JitterSeconds},
 		{"grace", s.grace, &schedule.Misfire.GraceSeconds},
-		{"deadline", time.Duration(s.within), &schedule.DeadlineSeconds},
+		{"deadline", time.Duration(s.deadline), &schedule.DeadlineSeconds},
 	}
 	for _, d := range durations {
 		changed := flags.Changed(d.flag)
@@ -404,8 +406,10 @@ func (s *schedulePut) setDurations(flags *pflag.FlagSet, schedule *rowlockv1.Sch
 	return nil
 }
 
-// times applies the flags for the expression, time zone, start and end.
-func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) (err error) {
+// applyTiming applies the flags for the expression, time zone, start and end.
+func (s *scheduleFlags) applyTiming(
+	flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec,
+) (err error) {
 	every := s.every.length
 	tooShort := flags.Changed("every") && every < time.Second
 	if tooShort || every%time.Second != 0 {
@@ -431,9 +435,19 @@ func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) 
 	return err
 }
 
-// policies applies --misfire and --overlap. Their values use hyphens where the API uses underscores.
-func (s *schedulePut) policies(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
-	apiName := func(value string) string { return strings.ReplaceAll(strings.ToLower(value), "-", "_") }
+// applyPolicies applies --misfire, --catch-up and --overlap. The flags' values use hyphens where
+// the API uses underscores.
+//
+// For example, if the stored policy is catch-up with a limit of 3, 'schedule set' gives:
+//
+//	--catch-up 5                  catch-up, with a limit of 5
+//	--misfire catch-up            catch-up, still with a limit of 3
+//	--misfire skip                skip, and the limit is cleared
+//	--misfire skip --catch-up 5   a usage error
+func (s *scheduleFlags) applyPolicies(flags *pflag.FlagSet, schedule *rowlockv1.Schedule) error {
+	apiName := func(value string) string {
+		return strings.ReplaceAll(strings.ToLower(value), "-", "_")
+	}
 
 	// --catch-up N implies --misfire catch-up.
 	if s.misfire == "" && flags.Changed("catch-up") {
@@ -450,8 +464,8 @@ func (s *schedulePut) policies(flags *pflag.FlagSet, schedule *rowlockv1.Schedul
 
 	// Under the catch-up policy, a stored limit stays unless --catch-up replaces it. Under any other
 	// policy, the assignment clears the stored limit: s.catchUp is either zero or refused below.
-	catchUp := schedule.GetMisfire().GetPolicy() == rowlockv1.Misfire_catch_up
-	if flags.Changed("catch-up") || !catchUp {
+	catchesUp := schedule.GetMisfire().GetPolicy() == rowlockv1.Misfire_catch_up
+	if flags.Changed("catch-up") || !catchesUp {
 		schedule.Misfire.CatchUpTicks = s.catchUp
 	}
 
@@ -466,10 +480,10 @@ func (s *schedulePut) policies(flags *pflag.FlagSet, schedule *rowlockv1.Schedul
 	}
 
 	switch {
-	case catchUp && schedule.GetMisfire().GetCatchUpTicks() == 0:
+	case catchesUp && schedule.GetMisfire().GetCatchUpTicks() == 0:
 		return cli.Usagef(
 			"--misfire catch-up requires --catch-up N, the maximum number of missed ticks to fire")
-	case !catchUp && s.catchUp > 0:
+	case !catchesUp && s.catchUp > 0:
 		return cli.Usagef("--catch-up requires --misfire catch-up")
 	}
 	return nil

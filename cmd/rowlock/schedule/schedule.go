@@ -206,8 +206,8 @@ func fillTickResult(
 	return err
 }
 
-// triggered is the output of 'rowlock schedule trigger'.
-type triggered struct {
+// triggerResult is the output of 'rowlock schedule trigger'.
+type triggerResult struct {
 	TaskID string `json:"task_id,omitempty"`
 	Queued bool   `json:"queued"`
 	// WorkflowID or BatchID is set instead of TaskID if the schedule submits a workflow or a batch.
@@ -265,7 +265,7 @@ func triggerSchedule(
 	}
 
 	if !out.People() {
-		result := triggered{
+		result := triggerResult{
 			TaskID:     resp.GetTaskId(),
 			Queued:     resp.GetQueued(),
 			WorkflowID: resp.GetWorkflowId(),

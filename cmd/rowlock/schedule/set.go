@@ -37,14 +37,14 @@ failure handler and its queue, and --on-failure none removes them.`,
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	var put schedulePut
-	put.add(cmd.Flags())
+	var given scheduleFlags
+	given.add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
+		if !given.anyChanged(cmd.Flags()) && len(args) == 1 {
 			return cli.Usagef("nothing to change; 'rowlock help schedule set' lists the flags")
 		}
-		taskChanges, err := put.task.Changes(p, cmd.Flags())
+		taskChanges, err := given.task.Changes(p, cmd.Flags())
 		if err != nil {
 			return err
 		}
@@ -57,13 +57,14 @@ failure handler and its queue, and --on-failure none removes them.`,
 			}
 
 			schedule := resp.GetSchedule()
-			if err := put.change(cmd.Flags(), schedule); err != nil {
+			if err := given.applySettings(cmd.Flags(), schedule); err != nil {
 				return err
 			}
-			if err := put.updateTemplate(p, cmd.Flags(), schedule, taskChanges, args[1:]); err != nil {
+			err = given.updateTemplate(p, cmd.Flags(), schedule, taskChanges, args[1:])
+			if err != nil {
 				return err
 			}
-			stored, err := send(ctx, p, c, put.put(schedule))
+			stored, err := send(ctx, p, c, given.putRequest(schedule))
 			if err != nil {
 				return err
 			}
@@ -71,7 +72,8 @@ failure handler and its queue, and --on-failure none removes them.`,
 			// Storing the schedule adds one to its revision, or nothing if the schedule is unchanged. A
 			// larger difference means that another client changed the schedule between the read and the
 			// write above, and that its change is lost.
-			if !put.dryRun && stored.GetRevision()-schedule.GetRevision() > 1 {
+			overwroteChange := stored.GetRevision()-schedule.GetRevision() > 1
+			if !given.dryRun && overwroteChange {
 				fmt.Fprintf(p.Stderr,
 					"This update overwrote a concurrent change to schedule %s: review the result.\n",
 					args[0])
@@ -83,12 +85,12 @@ failure handler and its queue, and --on-failure none removes them.`,
 }
 
 // anyChanged reports whether any schedule flag other than --dry-run was set.
-func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
+func (s *scheduleFlags) anyChanged(flags *pflag.FlagSet) (given bool) {
 	// Flags such as --addr and --output are in flags too, but do not change the schedule. Registering
 	// the schedule flags in an empty set yields the names of those that do.
-	scheduleFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(schedulePut).add(scheduleFlags)
-	scheduleFlags.VisitAll(func(flag *pflag.Flag) {
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(scheduleFlags).add(own)
+	own.VisitAll(func(flag *pflag.Flag) {
 		if flag.Name != "dry-run" && flags.Changed(flag.Name) {
 			given = true
 		}
@@ -98,19 +100,19 @@ func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
 
 // updateTemplate changes what each tick of schedule enqueues. --workflow and --batch replace the
 // whole template. Otherwise taskChanges, which holds the values of the task flags, is merged into
-// the existing task. queue holds the command's QUEUE argument, and is empty if that was omitted.
-func (s *schedulePut) updateTemplate(
+// the existing task. queueArgs holds the command's QUEUE argument, and is empty if that was omitted.
+func (s *scheduleFlags) updateTemplate(
 	p *cli.Program, flags *pflag.FlagSet,
-	schedule *rowlockv1.Schedule, taskChanges *rowlockv1.NewTask, queue []string,
+	schedule *rowlockv1.Schedule, taskChanges *rowlockv1.NewTask, queueArgs []string,
 ) error {
 	if flags.Changed("workflow") || flags.Changed("batch") {
-		return s.readTemplate(p, flags, schedule, queue)
+		return s.readTemplate(p, flags, schedule, queueArgs)
 	}
 
 	if template := schedule.GetTask(); template != nil {
 		mergeTask(flags, template, taskChanges)
-		if len(queue) > 0 {
-			template.Queue = queue[0]
+		if len(queueArgs) > 0 {
+			template.Queue = queueArgs[0]
 		}
 		return nil
 	}
@@ -122,10 +124,10 @@ func (s *schedulePut) updateTemplate(
 			"--%s applies only to single-task schedules: change this schedule's tasks with --workflow or --batch",
 			flag)
 	}
-	if len(queue) > 0 {
+	if len(queueArgs) > 0 {
 		return cli.Usagef(
 			"omit the queue %s: this schedule submits a workflow or batch; change it with --workflow or --batch",
-			queue[0])
+			queueArgs[0])
 	}
 	return nil
 }

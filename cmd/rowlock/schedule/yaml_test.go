@@ -74,7 +74,7 @@ func TestYAMLAndJSONGiveTheSamePayload(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", &text, err)
 			}
-			return compact(entries[0].GetTask().GetPayload())
+			return compactJSON(entries[0].GetTask().GetPayload())
 		}
 		if got, want := payloadIn(render.YAML), payloadIn(render.JSON); got != want {
 			t.Fatalf("got %s, want %s", got, want)
