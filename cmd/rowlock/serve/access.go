@@ -19,39 +19,39 @@ import (
 
 // accessFlags configure authentication and the audit file.
 type accessFlags struct {
-	bootstrap string // the path of the bootstrap token file; empty if tokens are not used
-	anonymous bool   // requests without a token get full access
-	oidc      issuerFlags
-	insecure  bool // the operator accepts ports without TLS or authentication
+	tokenFile       string // empty if tokens are not used
+	acceptAnonymous bool   // requests without a token get full access
+	oidc            issuerFlags
+	insecure        bool // the operator accepts ports without TLS or authentication
 
-	auditFile  string
-	auditSize  cli.ByteSize
-	auditFiles int
+	auditFile      string
+	auditFileSize  cli.ByteSize
+	auditFilesKept int
 }
 
 func (a *accessFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&a.bootstrap, "bootstrap-token-file", "",
+	flags.StringVar(&a.tokenFile, "bootstrap-token-file", "",
 		"enable authentication; the file contains the admin token or its hash (see 'rowlock token new')")
-	flags.BoolVar(&a.anonymous, "accept-anonymous", false,
+	flags.BoolVar(&a.acceptAnonymous, "accept-anonymous", false,
 		"give full access to requests without a token, while you enable tokens in a running cluster")
 	a.oidc.add(flags)
 
-	a.auditSize = 64 << 20
+	a.auditFileSize = 64 << 20
 	flags.StringVar(&a.auditFile, "audit-file", "",
 		"also write the audit log to this file, as JSON lines")
-	flags.Var(&a.auditSize, "audit-file-size",
+	flags.Var(&a.auditFileSize, "audit-file-size",
 		"rotate --audit-file at this size, to FILE.1, FILE.2 and so on")
-	flags.IntVar(&a.auditFiles, "audit-files", 10, "number of rotated audit files to keep")
+	flags.IntVar(&a.auditFilesKept, "audit-files", 10, "number of rotated audit files to keep")
 
 	cli.Settings(flags,
 		"bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size",
 		"audit-files")
 }
 
-// insecureVariable is appended to the error messages that suggest --insecure. It offers the
+// insecureEnvHint is appended to the error messages that suggest --insecure. It offers the
 // environment variable to users of containers, because an argument of 'docker run' would replace
 // the image's whole command instead of adding a flag to it.
-const insecureVariable = " (in a container, set ROWLOCK_INSECURE=true)"
+const insecureEnvHint = " (in a container, set ROWLOCK_INSECURE=true)"
 
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
@@ -80,7 +80,7 @@ func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 		cli.CredentialCert:  &s.secure.files.Cert,
 		cli.CredentialKey:   &s.secure.files.Key,
 		cli.CredentialCA:    &s.secure.files.CA,
-		cli.CredentialToken: &s.access.bootstrap,
+		cli.CredentialToken: &s.access.tokenFile,
 	}
 	s.credentials.Fill(files)
 	// Fill has picked up the token file if it exists. A cluster that requires client certificates may
@@ -91,16 +91,16 @@ func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 	return s.credentials.Require(files)
 }
 
-// open validates the flags and reads the bootstrap token file, if one is set. security is nil if
-// the server does not use TLS.
-func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
-	if a.auditSize < 1<<16 || a.auditFiles < 0 {
+// loadBootstrap validates the flags and reads the bootstrap token file, if one is set. security is
+// nil if the server does not use TLS.
+func (a *accessFlags) loadBootstrap(security *cert.Security) (access.Bootstrap, error) {
+	if a.auditFileSize < 1<<16 || a.auditFilesKept < 0 {
 		return access.Bootstrap{}, cli.Usagef(
 			"--audit-file-size must be at least 64KiB, and --audit-files at least 0")
 	}
 
-	if a.bootstrap == "" {
-		if a.anonymous {
+	if a.tokenFile == "" {
+		if a.acceptAnonymous {
 			return access.Bootstrap{}, cli.Usagef(
 				"--accept-anonymous requires --bootstrap-token-file, which enables authentication")
 		}
@@ -111,7 +111,7 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 		return access.Bootstrap{}, nil
 	}
 
-	bootstrap, err := access.ReadBootstrap(a.bootstrap)
+	bootstrap, err := access.ReadBootstrap(a.tokenFile)
 	if err != nil {
 		return bootstrap, cli.Usagef("--bootstrap-token-file: %s", err)
 	}
@@ -119,7 +119,7 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 		return bootstrap, cli.Usagef(
 			"--bootstrap-token-file %s contains only a hash, but members without TLS authenticate with the token itself: "+
 				"add the token to the file, or enable TLS with --tls-cert",
-			a.bootstrap)
+			a.tokenFile)
 	}
 	return bootstrap, nil
 }
@@ -135,12 +135,12 @@ func firstReachableFlag(listeners []listener) string {
 	return ""
 }
 
-// exposed returns an error if other machines can reach a port that lacks TLS or authentication,
+// checkExposure returns an error if other machines can reach a port that lacks TLS or authentication,
 // unless --insecure is set. security is nil if the server does not use TLS.
 //
 // The error does not stop the server at once. A server returns it when it would bootstrap a new
 // cluster, and a member of an existing cluster only logs a warning.
-func (a *accessFlags) exposed(
+func (a *accessFlags) checkExposure(
 	listeners []listener, security *cert.Security, credentialsDir string,
 ) error {
 	flagName := firstReachableFlag(listeners)
@@ -150,29 +150,32 @@ func (a *accessFlags) exposed(
 
 	const help = " (see 'rowlock cert' and 'rowlock token new')"
 	var remedy string
+	hasTLS := security != nil
+	hasTokens := a.tokenFile != ""
 
 	// TLS is checked first, and then authentication.
 	switch {
-	case security == nil && a.bootstrap == "" && credentialsDir != "":
-		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + credentialsDir + help
-	case security == nil && a.bootstrap == "":
+	case !hasTLS && !hasTokens && credentialsDir != "":
+		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " +
+			credentialsDir + help
+	case !hasTLS && !hasTokens:
 		remedy = "set --tls-cert, --tls-key and --tls-ca, and --bootstrap-token-file" + help
-	case security == nil:
+	case !hasTLS:
 		remedy = "set --tls-cert, --tls-key and --tls-ca" + help
 	case security.Plaintext:
 		remedy = "remove --tls-accept-plaintext"
 	case security.Clients:
 		return nil // client certificates provide the authentication
-	case a.bootstrap == "":
+	case !hasTokens:
 		remedy = "set --bootstrap-token-file" + help
-	case a.anonymous:
+	case a.acceptAnonymous:
 		remedy = "remove --accept-anonymous"
 	default:
 		return nil // the server requires both TLS and tokens
 	}
 
 	return cli.Exitf(cli.ExitRefused,
-		"--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureVariable,
+		"--%s is not a loopback address: %s, or pass --insecure on a trusted network"+insecureEnvHint,
 		flagName, remedy)
 }
 
@@ -184,13 +187,14 @@ func (s *serveFlags) authRequiredError(err error) error {
 	case errors.Is(err, server.ErrJoinRequiresCertificates):
 		remedy = "set --tls-require-client-cert"
 	case s.credentials.Path != "":
-		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
+		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " +
+			s.credentials.Path
 	default:
 		remedy = "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
 	}
 
 	return cli.Exitf(cli.ExitRefused,
 		"%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
-			"'rowlock server --insecure'"+insecureVariable,
+			"'rowlock server --insecure'"+insecureEnvHint,
 		err, firstReachableFlag(s.listeners()), remedy, s.dataDir)
 }

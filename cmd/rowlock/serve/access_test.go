@@ -27,18 +27,18 @@ func TestExposedServerNeedsProtection(t *testing.T) {
 		{"on a host name", "n1.example.com:7300", accessFlags{}, nil, "--bootstrap-token-file"},
 		{"with --insecure", ":7300", accessFlags{insecure: true}, nil, ""},
 		{"encrypted only", ":7300", accessFlags{}, tls, "set --bootstrap-token-file"},
-		{"tokens in plain text", ":7300", accessFlags{bootstrap: "file"}, nil, "set --tls-cert"},
-		{"encrypted, with tokens", ":7300", accessFlags{bootstrap: "file"}, tls, ""},
-		{"anonymous access", ":7300", accessFlags{bootstrap: "file", anonymous: true}, tls, "remove --accept-anonymous"},
-		{"plaintext access", ":7300", accessFlags{bootstrap: "file"}, &cert.Security{Plaintext: true}, "remove --tls-accept-plaintext"},
+		{"tokens in plain text", ":7300", accessFlags{tokenFile: "file"}, nil, "set --tls-cert"},
+		{"encrypted, with tokens", ":7300", accessFlags{tokenFile: "file"}, tls, ""},
+		{"anonymous access", ":7300", accessFlags{tokenFile: "file", acceptAnonymous: true}, tls, "remove --accept-anonymous"},
+		{"plaintext access", ":7300", accessFlags{tokenFile: "file"}, &cert.Security{Plaintext: true}, "remove --tls-accept-plaintext"},
 		{"client certificates only", ":7300", accessFlags{}, mutual, ""},
 	} {
-		err := c.flags.exposed([]listener{{"api-addr", c.api}, {"http-addr", "127.0.0.1:7302"}}, c.security, "")
+		err := c.flags.checkExposure([]listener{{"api-addr", c.api}, {"http-addr", "127.0.0.1:7302"}}, c.security, "")
 		if (err == nil) != (c.lacks == "") || (err != nil && (!strings.Contains(err.Error(), c.lacks) || !strings.Contains(err.Error(), "--insecure"))) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.lacks)
 		}
 	} // In a container, the advice names the files that the user must mount.
-	err := (&accessFlags{}).exposed([]listener{{"api-addr", ":7300"}}, nil, "/credentials")
+	err := (&accessFlags{}).checkExposure([]listener{{"api-addr", ":7300"}}, nil, "/credentials")
 	if err == nil || !strings.Contains(err.Error(), "tls.crt, tls.key, ca.crt and token into --credentials-dir /credentials") {
 		t.Errorf("missing credentials directory: got %v, want advice that names its files", err)
 	}

@@ -40,7 +40,7 @@ func (s *serveFlags) config(
 	if err != nil {
 		return nil, err
 	}
-	bootstrap, err := s.access.open(security)
+	bootstrap, err := s.access.loadBootstrap(security)
 	if err != nil {
 		return nil, err
 	}
@@ -62,10 +62,10 @@ func (s *serveFlags) config(
 			MetricQueues:     s.metrics,
 			AllowedHosts:     s.httpHosts,
 			Bootstrap:        bootstrap,
-			Anonymous:        s.access.anonymous,
+			Anonymous:        s.access.acceptAnonymous,
 			Issuers:          issuers,
 			AlertCredentials: s.alerts.Credentials,
-			DashboardURL:     s.alerts.dashboard,
+			DashboardURL:     s.alerts.dashboardURL,
 			AlertRefusal:     s.alerts.refusal,
 			Surroundings: func() *rowlockv1.GetSecurityResponse {
 				return s.securityReport(embedded)
@@ -74,8 +74,8 @@ func (s *serveFlags) config(
 		Membership: s.membershipConfig(member, security),
 		Audit: server.AuditConfig{
 			Path: s.access.auditFile,
-			Size: int64(s.access.auditSize),
-			Keep: s.access.auditFiles,
+			Size: int64(s.access.auditFileSize),
+			Keep: s.access.auditFilesKept,
 		},
 		Memory:        s.memory.config(),
 		Backups:       backups,
@@ -92,8 +92,10 @@ func (s *serveFlags) config(
 
 // nodeConfig returns the configuration of the member's Raft node and storage. archive configures
 // the log archive.
-func (s *serveFlags) nodeConfig(member *memberFlags, archive *raftfsm.ArchiveConfig) raftfsm.Config {
-	raft := member.raft()
+func (s *serveFlags) nodeConfig(
+	member *memberFlags, archive *raftfsm.ArchiveConfig,
+) raftfsm.Config {
+	raft := member.raftConfig()
 	raft.ArchiveBytes = uint64(s.archive.Keep)
 	return raftfsm.Config{
 		DataDir:         s.dataDir,
@@ -124,8 +126,8 @@ func (s *serveFlags) membershipConfig(
 		Join:            member.join,
 		BootstrapExpect: member.bootstrapExpect,
 		LeaveOnStop:     member.leaveOnStop,
-		StatefulSet:     member.replicas,
-		Exposed:         s.access.exposed(s.listeners(), security, s.credentials.Path),
+		StatefulSet:     member.statefulSet,
+		Exposed:         s.access.checkExposure(s.listeners(), security, s.credentials.Path),
 		RaftReachable:   server.Reachable(s.raftAddr),
 	}
 }

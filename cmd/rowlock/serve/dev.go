@@ -89,7 +89,7 @@ func (f *workerFlags) addEmbedded(flags *pflag.FlagSet) {
 	f.add(flags)
 	flags.StringSliceVar(&f.queues, "queues", []string{client.DefaultQueue}, "queues for the embedded worker, as Q[=WEIGHT],…")
 	cli.Settings(flags, "queues")
-	f.keys.Add(flags)
+	f.payloadKeys.Add(flags)
 }
 
 // embedded returns the embedded worker that the flags describe, or nil if neither --exec nor --http is set.
@@ -98,12 +98,12 @@ func (f *workerFlags) embedded(logger *slog.Logger) (*embeddedWorker, error) {
 	if err != nil || handler == nil {
 		return nil, err
 	}
-	codec, err := f.keys.Codec()
+	codec, err := f.payloadKeys.Codec()
 	if err != nil {
 		return nil, err
 	}
-	kinds := workerKinds{f.kinds, f.onFailure}
-	return &embeddedWorker{config: config, kinds: kinds, handler: handler, codec: codec, keys: f.keys.File()}, f.checkKeys(codec)
+	kinds := workerKinds{f.kinds, f.failureKinds}
+	return &embeddedWorker{config: config, kinds: kinds, handler: handler, codec: codec, keys: f.payloadKeys.File()}, f.checkPayloadKeys(codec)
 }
 
 // embeddedWorker is a worker that runs in a server's process.

@@ -21,7 +21,7 @@ func runDrill(ctx context.Context, p *cli.Program, flags *serveFlags, member mem
 	// These name the original's members. With their host name, the copy would also send its own clients there.
 	member.join = nil
 	member.advertiseHost = ""
-	member.statefulSet = ""
+	member.statefulSetName = ""
 	member.bootstrapExpect, member.leaveOnStop = 0, false
 	flags.backup, flags.access.auditFile = backup.ScheduleFlags{}, ""
 	flags.archive.Disable()

@@ -17,7 +17,7 @@ func (s *serveFlags) securityReport(embedded *embeddedWorker) *rowlockv1.GetSecu
 	for _, l := range s.listeners() {
 		out.Listeners = append(out.Listeners, &rowlockv1.Listener{Port: strings.TrimSuffix(l.flag, "-addr"), Address: l.addr, Reachable: server.Reachable(l.addr)})
 	}
-	secrets := append([]string{s.dataDir, s.secure.files.Key, s.access.bootstrap}, s.archive.Secrets()...)
+	secrets := append([]string{s.dataDir, s.secure.files.Key, s.access.tokenFile}, s.archive.Secrets()...)
 	secrets = append(secrets, s.backup.Secrets()...)
 	if embedded != nil {
 		secrets = append(secrets, embedded.keys)

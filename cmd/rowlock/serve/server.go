@@ -104,8 +104,8 @@ type memberFlags struct {
 	maxFeatureLevel uint32
 	taskIDsFromOne  bool // a new cluster numbers its tasks from 1; set only by 'rowlock dev'
 	leaveOnStop     bool
-	statefulSet     string           // NAMESPACE/NAME of a Kubernetes StatefulSet, or empty
-	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty
+	statefulSetName string           // NAMESPACE/NAME of a Kubernetes StatefulSet, or empty
+	statefulSet     *statefulset.Set // resolved from statefulSetName; nil if that is empty
 	shutdownDelay   time.Duration
 	raftProfile     string
 }
@@ -127,7 +127,7 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 		"keep the cluster's feature level from rising above this, so that an upgrade can be rolled back; 0 is no limit")
 
 	flags.BoolVar(&m.leaveOnStop, "leave-on-stop", false, "leave the cluster on SIGTERM")
-	flags.StringVar(&m.statefulSet, "statefulset", "",
+	flags.StringVar(&m.statefulSetName, "statefulset", "",
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
 	flags.String("statefulset-revision", "", "deprecated; has no effect")
 
@@ -138,12 +138,13 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 
 	cli.Settings(flags,
 		"node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop",
-		"statefulset", "statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
+		"statefulset", "statefulset-revision", "shutdown-delay", "raft-profile",
+		"max-feature-level")
 }
 
-// raft returns the Raft timeouts that --raft-profile selects. It ignores an unknown profile,
+// raftConfig returns the Raft timeouts that --raft-profile selects. It ignores an unknown profile,
 // because memberFlags.complete has already rejected that.
-func (m *memberFlags) raft() raftfsm.RaftConfig {
+func (m *memberFlags) raftConfig() raftfsm.RaftConfig {
 	config, _ := server.RaftProfile(m.raftProfile)
 	return config
 }
@@ -152,7 +153,7 @@ func (m *memberFlags) raft() raftfsm.RaftConfig {
 // become voters.
 const maxBootstrapExpect = 7
 
-var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // complete validates the flags and fills in defaults.
 func (m *memberFlags) complete() error {
@@ -187,18 +188,18 @@ func (m *memberFlags) complete() error {
 		}
 		m.nodeID = host
 	}
-	if !nodeID.MatchString(m.nodeID) {
+	if !nodeIDPattern.MatchString(m.nodeID) {
 		return cli.Usagef(
 			"--node-id %q: want up to 64 letters, digits, '.', '_' and '-', beginning with a letter or digit",
 			m.nodeID)
 	}
 
-	if m.statefulSet != "" {
-		set, err := statefulset.Find(m.statefulSet, os.Getenv)
+	if m.statefulSetName != "" {
+		set, err := statefulset.Find(m.statefulSetName, os.Getenv)
 		if err != nil {
 			return cli.Usagef("--statefulset %s", err)
 		}
-		m.replicas = set
+		m.statefulSet = set
 	}
 	return nil
 }

@@ -18,10 +18,10 @@ import (
 // delivers tasks to the URL of --http, and those with which a server sends alerts to webhooks. Both
 // take the same credential files.
 
-// batchOutage is how long a worker with --until-empty pauses for a failing endpoint. After that,
-// failures count as attempts again. Such a worker is a batch job, which must exit even if the
+// untilEmptyMaxOutage is how long a worker with --until-empty pauses for a failing endpoint. After
+// that, failures count as attempts again. Such a worker is a batch job, which must exit even if the
 // endpoint never recovers.
-const batchOutage = 15 * time.Second
+const untilEmptyMaxOutage = 15 * time.Second
 
 // addCredentialFlags registers the flags that name the credential files for outgoing requests.
 // prefix starts each flag's name, as "http" does in --http-secret-file. requests describes the
@@ -49,7 +49,7 @@ func addCredentialFlags(
 // httpHandler returns the handler for --http, or nil if that is not set.
 func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	credentials := f.credentials
-	if f.url == "" {
+	if f.httpURL == "" {
 		if credentials != (outbound.Credentials{}) {
 			return nil, cli.Usagef(
 				"--http-secret-file, --http-header-file, --http-ca-file and --http-client-cert require --http")
@@ -61,10 +61,10 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	}
 
 	config := webhook.Config{
-		URL:      f.url,
+		URL:      f.httpURL,
 		Snooze:   f.snooze,
 		Patience: f.busyFor,
-		Timeout:  unlimited,
+		Timeout:  noTimeLimit,
 		HoldKey:  f.holdKey,
 
 		// A paused worker keeps trying tasks to find out whether the endpoint has recovered. Those
@@ -80,12 +80,13 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	for _, text := range f.busyStatus {
 		code, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil {
-			return nil, cli.Usagef("--http-busy-status %q: want status codes, such as 404,502", text)
+			return nil, cli.Usagef("--http-busy-status %q: want status codes, such as 404,502",
+				text)
 		}
 		config.BusyStatus = append(config.BusyStatus, code)
 	}
 	if f.untilEmpty {
-		config.MaxOutage = batchOutage
+		config.MaxOutage = untilEmptyMaxOutage
 	}
 
 	handler, err := webhook.Handler(config)
@@ -98,14 +99,14 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 // alertFlags configure the notifications of alerts, and how a server authenticates to their webhooks.
 type alertFlags struct {
 	alert.Credentials
-	dashboard string // the URL to which notifications link
-	refusal   error  // if set, as by --drill, no webhook is called and notifications fail with it
+	dashboardURL string // the target of the links in notifications
+	refusal      error  // if set, as by --drill, notifications fail with it and are not sent
 }
 
 func (a *alertFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&a.URLs, "alert-urls", nil,
 		"alert webhooks, including the paths below them, to which the other --alert flags apply")
-	flags.StringVar(&a.dashboard, "dashboard-url", "",
+	flags.StringVar(&a.dashboardURL, "dashboard-url", "",
 		"address at which people open the dashboard, such as https://rowlock.example.com, for links in the notifications of alerts")
 	cli.Settings(flags, "alert-urls", "dashboard-url")
 	addCredentialFlags(flags, &a.Files, "alert", "requests to --alert-urls")
@@ -127,7 +128,7 @@ func (a *alertFlags) check() error {
 	if err := a.CheckURLs(); err != nil {
 		return cli.Usagef("--alert-urls: %v", err)
 	}
-	if err := alert.CheckDashboard(a.dashboard); err != nil {
+	if err := alert.CheckDashboard(a.dashboardURL); err != nil {
 		return cli.Usagef("--dashboard-url: %v", err)
 	}
 	if err := a.Files.Check(); err != nil {

@@ -139,7 +139,7 @@ func (r *workerRun) runE(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := flags.completeCrontab(cmd.Flags()); err != nil {
+	if err := flags.applyCrontabDefaults(cmd.Flags()); err != nil {
 		return err
 	}
 	if len(flags.queues) == 0 {
@@ -160,7 +160,7 @@ func (r *workerRun) runE(cmd *cobra.Command, _ []string) error {
 	if handler == nil {
 		return cli.Usagef("--exec or --http is required, or --crontab for imported commands")
 	}
-	if err := flags.checkKeys(clientConfig.Codec); err != nil {
+	if err := flags.checkPayloadKeys(clientConfig.Codec); err != nil {
 		return err
 	}
 	clientConfig.Logger = logger
@@ -185,13 +185,15 @@ func (r *workerRun) runE(cmd *cobra.Command, _ []string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer stop()
 
-	if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil {
+	target, parseErr := url.Parse(flags.httpURL)
+	hasEndpoint := flags.httpURL != "" && parseErr == nil
+	if flags.awaitHTTP && hasEndpoint {
 		accepting := awaitHTTP(ctx, target, logger)
 		if !accepting { // the worker was stopped while it waited
 			return export.close()
 		}
 	}
-	kinds := workerKinds{plain: flags.kinds, failure: flags.onFailure}
+	kinds := workerKinds{plain: flags.kinds, failure: flags.failureKinds}
 	return runWorker(ctx, clientConfig, config, kinds, handler, export)
 }
 
@@ -272,13 +274,13 @@ func (k workerKinds) register(w *worker.Worker, handler worker.HandlerFunc) {
 // workerFlags configure a standalone worker or a server's embedded worker.
 type workerFlags struct {
 	// Which tasks the worker runs, and how many.
-	queues      []string
-	maxRunning  []string
-	kinds       []string
-	onFailure   []string // the kinds of failure tasks
-	concurrency int
-	untilEmpty  bool
-	maxTasks    int
+	queues       []string
+	maxRunning   []string
+	kinds        []string
+	failureKinds []string
+	concurrency  int
+	untilEmpty   bool
+	maxTasks     int
 
 	// How the worker describes itself to the servers.
 	pool   string
@@ -293,29 +295,30 @@ type workerFlags struct {
 	stepAsRun  bool     // treat 'rowlock step run' as 'rowlock step exec'
 
 	// The handler that calls a URL.
-	url         string
+	httpURL     string
 	awaitHTTP   bool
 	credentials outbound.Credentials
 	busyStatus  []string      // further status codes that are treated like 503
 	busyFor     time.Duration // the task age after which 429 and 503 count as failed attempts
 	holdKey     bool          // a 429 delays all tasks with the same fair key
 
-	// Payload encryption.
-	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
-	refusePlain bool            // dead-letter the tasks whose payloads are not encrypted
+	// Payload encryption. The keys are set only for an embedded worker, because 'rowlock worker'
+	// has them in cli.ClientFlags.
+	payloadKeys cli.PayloadKeys
+	refusePlain bool // dead-letter the tasks whose payloads are not encrypted
 
-	grace  time.Duration // how long running tasks may take to finish at shutdown
-	snooze time.Duration // the default delay of a task that its handler postpones
+	gracePeriod time.Duration // how long running tasks may take to finish at shutdown
+	snooze      time.Duration // the default delay of a task that its handler postpones
 }
 
 func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.kinds, "kinds", nil, "run only these task kinds")
-	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil,
+	flags.StringSliceVar(&f.failureKinds, "failure-kinds", nil,
 		"kinds of failure tasks to run; other tasks run only if --kinds names them")
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
 
-	flags.StringVar(&f.url, "http", "", "call this URL for each task")
+	flags.StringVar(&f.httpURL, "http", "", "call this URL for each task")
 	flags.StringSliceVar(&f.busyStatus, "http-busy-status", nil,
 		"with --http, status codes such as 404,502 to treat like 503: the task is sent again without using an attempt")
 	flags.BoolVar(&f.holdKey, "http-hold-key", false,
@@ -333,9 +336,10 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.pool, "pool", "", "worker pool that tasks can require")
 	flags.StringVar(&f.name, "name", "",
 		"worker ID shown to operators (default: host name and process ID)")
-	cli.PairsVar(flags, &f.labels, "labels", "worker labels that tasks can require, as key=value,…")
+	cli.PairsVar(flags, &f.labels, "labels",
+		"worker labels that tasks can require, as key=value,…")
 
-	flags.DurationVar(&f.grace, "grace-period", 20*time.Second,
+	flags.DurationVar(&f.gracePeriod, "grace-period", 20*time.Second,
 		"time allowed for running tasks to finish at shutdown")
 	flags.DurationVar(&f.snooze, "snooze", 30*time.Second,
 		"default snooze time for exit code 75, or 429 and 503 without Retry-After")
@@ -348,8 +352,8 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 }
 
 const (
-	// unlimited stands for no time limit, in a setting that requires a duration.
-	unlimited = 100 * 365 * 24 * time.Hour
+	// noTimeLimit stands for no time limit, in a setting that requires a duration.
+	noTimeLimit = 100 * 365 * 24 * time.Hour
 
 	// crontabGrace is the default --grace-period with --crontab. It is long because cron lets its
 	// jobs finish, and finite so that a hung job cannot block a restart.
@@ -361,13 +365,13 @@ const (
 	crontabConcurrency = 256
 )
 
-// completeCrontab checks --crontab. If it is set, the flags that were not given get defaults that
+// applyCrontabDefaults checks --crontab. If it is set, the flags that were not given get defaults that
 // suit the cron jobs that 'rowlock schedule import' has converted.
-func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
+func (f *workerFlags) applyCrontabDefaults(flags *pflag.FlagSet) error {
 	if !f.crontab {
 		return nil
 	}
-	if f.exec != "" || f.url != "" {
+	if f.exec != "" || f.httpURL != "" {
 		return cli.Usagef("--crontab cannot be combined with --exec or --http")
 	}
 
@@ -375,7 +379,7 @@ func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 		f.queues = []string{"cron"}
 	}
 	if !flags.Changed("grace-period") {
-		f.grace = crontabGrace
+		f.gracePeriod = crontabGrace
 	}
 	if !flags.Changed("concurrency") {
 		f.concurrency = crontabConcurrency
@@ -386,10 +390,10 @@ func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkKeys rejects --refuse-plain-payloads without --payload-keys, in which case codec is nil.
+// checkPayloadKeys rejects --refuse-plain-payloads without --payload-keys, in which case codec is nil.
 // Such a worker could not run any task: it would refuse unencrypted payloads, and could not decrypt
 // the others.
-func (f *workerFlags) checkKeys(codec client.Codec) error {
+func (f *workerFlags) checkPayloadKeys(codec client.Codec) error {
 	if f.refusePlain && codec == nil {
 		return cli.Usagef("--refuse-plain-payloads requires --payload-keys")
 	}
@@ -404,7 +408,7 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 		Name:        f.name,
 		Pool:        f.pool,
 		Labels:      f.labels,
-		GracePeriod: f.grace,
+		GracePeriod: f.gracePeriod,
 		UntilEmpty:  f.untilEmpty,
 		MaxTasks:    f.maxTasks,
 		RefusePlain: f.refusePlain,
@@ -423,7 +427,7 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	if err := f.checkRanges(); err != nil {
 		return config, nil, err
 	}
-	if f.grace == 0 {
+	if f.gracePeriod == 0 {
 		// The SDK reads zero as its default grace period, and a negative value as none.
 		config.GracePeriod = -1
 	}
@@ -448,7 +452,7 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 		return config, nil, err
 	}
 	if f.exec != "" || f.crontab {
-		if f.url != "" {
+		if f.httpURL != "" {
 			return config, nil, cli.Usagef("--exec and --http are mutually exclusive")
 		}
 		program := exec.Config{
@@ -472,8 +476,8 @@ func (f *workerFlags) checkRanges() error {
 		return cli.Usagef("--concurrency %d: want at least 1", f.concurrency)
 	case f.maxTasks < 0:
 		return cli.Usagef("--max-tasks %d: want at least 1", f.maxTasks)
-	case f.grace < 0:
-		return cli.Usagef("--grace-period %s: want 0s or more", f.grace)
+	case f.gracePeriod < 0:
+		return cli.Usagef("--grace-period %s: want 0s or more", f.gracePeriod)
 	case f.snooze < time.Millisecond:
 		return cli.Usagef("--snooze %s: want at least 1ms", f.snooze)
 	case f.busyFor <= 0:
@@ -485,19 +489,23 @@ func (f *workerFlags) checkRanges() error {
 // parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern, and returns N
 // for each Q.
 //
-// optional selects between two forms. If it is empty, N is required. Otherwise N may be omitted and
-// defaults to 1, and optional is what errors call N, such as "weight".
-func parseQueues(flag string, queues []string, optional string) (map[string]int, error) {
+// optionalName selects between two forms. If it is empty, N is required. Otherwise N may be omitted
+// and defaults to 1, and optionalName is what errors call N. For example:
+//
+//	values           optionalName  result
+//	mail=3, reports  "weight"      {"mail": 3, "reports": 1}
+//	mail=3, reports  ""            an error, because reports has no number
+func parseQueues(flag string, values []string, optionalName string) (map[string]int, error) {
 	numbers := map[string]int{}
-	for _, value := range queues {
+	for _, value := range values {
 		name, text, given := strings.Cut(value, "=")
 		name, text = input.Trim(name), input.Trim(text)
 		number := 1
-		if given || optional == "" {
+		if given || optionalName == "" {
 			var err error
 			if number, err = strconv.Atoi(text); err != nil || number < 1 {
 				return nil, cli.Usagef("%s %q: want a %s of at least 1, such as %s=3",
-					flag, value, cmp.Or(optional, "number"), name)
+					flag, value, cmp.Or(optionalName, "number"), name)
 			}
 		}
 

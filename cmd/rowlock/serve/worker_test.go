@@ -10,7 +10,7 @@ import (
 func TestCrontabWorkerWaitsAnHourForItsJobs(t *testing.T) {
 	f, flags := workerFlags{crontab: true}, pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.add(flags)
-	if err := f.completeCrontab(flags); err != nil || f.grace != time.Hour || f.concurrency != crontabConcurrency {
-		t.Errorf("got a grace period of %v and a concurrency of %d: %v", f.grace, f.concurrency, err)
+	if err := f.applyCrontabDefaults(flags); err != nil || f.gracePeriod != time.Hour || f.concurrency != crontabConcurrency {
+		t.Errorf("got a grace period of %v and a concurrency of %d: %v", f.gracePeriod, f.concurrency, err)
 	}
 }
