@@ -25,7 +25,7 @@ import (
 // A command that talks to the servers registers ClientFlags, and does its work inside
 // ClientFlags.Run. The connection is the SDK's client, adapted to interactive use: it fails at once
 // if no server is listening (checkReachable), and its errors name the flags that can fix them
-// (invoke).
+// (interceptUnary).
 
 // ClientFlags configure the connection to the servers.
 type ClientFlags struct {
@@ -37,16 +37,16 @@ type ClientFlags struct {
 	// inheritAddrs takes the worker's addresses. addrFlag is nil once the addresses are final.
 	addrFlag *pflag.Flag
 
-	tokenFile   string
-	workerToken string // API token of the worker that runs this program
-	tls         tlsFlags
-	dir         CredentialsDir
+	tokenFile      string
+	workerToken    string // API token of the worker that runs this program
+	tls            tlsFlags
+	credentialsDir CredentialsDir
 
 	callTimeout     time.Duration
 	callTimeoutFlag *pflag.Flag
 	reason          string
 
-	keys            PayloadKeys // registered only by commands that handle payloads
+	payloadKeys     PayloadKeys // registered only by commands that handle payloads
 	warnedEncrypted bool        // the warning about a filter on encrypted payloads was printed
 
 	requestID      string // the --request-id that the user gave
@@ -63,7 +63,7 @@ func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 	flags.DurationVar(&f.callTimeout, "call-timeout", 15*time.Second, "timeout for each request")
 	flags.StringVar(&f.reason, "reason", "", "reason to record in the audit log")
 	f.tls.add(flags)
-	f.dir.Add(flags, "directory with default credentials: "+
+	f.credentialsDir.Add(flags, "directory with default credentials: "+
 		CredentialCA+" and "+CredentialToken+" for --tls-ca and --token-file, and "+
 		CredentialCert+" and "+CredentialKey+" for --tls-cert and --tls-key")
 
@@ -220,13 +220,13 @@ func (f *ClientFlags) Config() (client.Config, error) {
 		return config, err
 	}
 
-	config.DialOptions = append(config.DialOptions, grpc.WithUnaryInterceptor(f.invoke))
+	config.DialOptions = append(config.DialOptions, grpc.WithUnaryInterceptor(f.interceptUnary))
 	if err := f.credentials(&config); err != nil {
 		return config, err
 	}
 
 	var err error
-	config.Codec, err = f.keys.Codec()
+	config.Codec, err = f.payloadKeys.Codec()
 	return config, err
 }
 
@@ -241,12 +241,12 @@ func isNoResponse(message string) bool {
 // maxWaitTaskDuration is the longest time for which the server holds a WaitTask request.
 const maxWaitTaskDuration = time.Minute
 
-// invoke is the gRPC interceptor for every unary request. It applies --call-timeout, prints
+// interceptUnary is the gRPC interceptor for every unary request. It applies --call-timeout, prints
 // warnings about the request and its response, and rewrites transport errors to name the flags that
 // can fix them.
-func (f *ClientFlags) invoke(
+func (f *ClientFlags) interceptUnary(
 	ctx context.Context, method string, request, reply any,
-	cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+	cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	f.warnEncryptedFilter(request)
 
@@ -261,12 +261,12 @@ func (f *ClientFlags) invoke(
 	}
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := invoke(bounded, method, request, reply, cc, opts...)
+	err := invoker(bounded, method, request, reply, cc, opts...)
 	f.warnReplayed(reply)
 
 	// Blame --call-timeout only if it was that deadline that expired, and not the caller's.
-	result := status.Convert(err)
-	if result.Code() == codes.DeadlineExceeded && ctx.Err() == nil && bounded.Err() != nil {
+	timedOut := status.Convert(err).Code() == codes.DeadlineExceeded
+	if timedOut && ctx.Err() == nil && bounded.Err() != nil {
 		return status.Errorf(codes.DeadlineExceeded,
 			"no response within %s (--call-timeout)", f.callTimeout)
 	}
@@ -275,13 +275,16 @@ func (f *ClientFlags) invoke(
 
 // explainTransportError replaces an error of the transport with one that names its likely cause. It
 // returns any other error, including nil, unchanged.
-func (f *ClientFlags) explainTransportError(ctx context.Context, cc *grpc.ClientConn, err error) error {
+func (f *ClientFlags) explainTransportError(
+	ctx context.Context, cc *grpc.ClientConn, err error,
+) error {
 	// wrongPort means that the message suggests a peer that does not serve the API, although a
 	// stalled server can cause the same messages. An error with details was sent by a server, so it
 	// is not an error of the transport.
 	result := status.Convert(err)
 	wrongPort := fault.WrongPort(result.Message())
-	fromTransport := (result.Code() == codes.Unavailable || wrongPort) && len(result.Details()) == 0
+	looksLikeTransport := result.Code() == codes.Unavailable || wrongPort
+	fromTransport := looksLikeTransport && len(result.Details()) == 0
 	if !fromTransport {
 		return err
 	}

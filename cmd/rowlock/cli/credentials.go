@@ -80,13 +80,13 @@ func (f *ClientFlags) credentials(config *client.Config) error {
 
 // Credentials adds the credentials in dir, a --credentials-dir, to config. config.Addrs must already be set.
 func (p *Program) Credentials(config *client.Config, dir string) error {
-	f := &ClientFlags{p: p, addrs: config.Addrs, dir: CredentialsDir{Path: dir}}
+	f := &ClientFlags{p: p, addrs: config.Addrs, credentialsDir: CredentialsDir{Path: dir}}
 	return f.credentials(config)
 }
 
 // findCredentials fills unset credential settings from the files in --credentials-dir.
 func (f *ClientFlags) findCredentials() error {
-	if mounted, err := f.dir.Mounted(); !mounted {
+	if mounted, err := f.credentialsDir.Mounted(); !mounted {
 		return err
 	}
 	files := map[string]*string{CredentialCA: &f.tls.ca}
@@ -96,7 +96,7 @@ func (f *ClientFlags) findCredentials() error {
 	if f.token() == nil {
 		files[CredentialToken] = &f.tokenFile
 	}
-	f.dir.Fill(files)
+	f.credentialsDir.Fill(files)
 	return nil
 }
 

@@ -29,7 +29,7 @@ func (p *Program) Doctor(f *ClientFlags) (*doctor.Doctor, error) {
 	for _, addr := range f.addrs {
 		d.Addrs = append(d.Addrs, withPort(addr))
 	}
-	for _, secret := range []string{f.tokenFile, f.tls.key, f.keys.file} {
+	for _, secret := range []string{f.tokenFile, f.tls.key, f.payloadKeys.file} {
 		if secret != "" {
 			d.Files = append(d.Files, secret)
 		}

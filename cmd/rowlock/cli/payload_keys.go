@@ -38,12 +38,12 @@ func (k *PayloadKeys) Codec() (client.Codec, error) {
 }
 
 // PayloadKeys registers --payload-keys.
-func (f *ClientFlags) PayloadKeys(flags *pflag.FlagSet) { f.keys.Add(flags) }
+func (f *ClientFlags) PayloadKeys(flags *pflag.FlagSet) { f.payloadKeys.Add(flags) }
 
 // warnEncryptedFilter warns once if a request filters on the payload while payload keys are configured. The servers cannot read encrypted
 // payloads, so the filter would silently fail to match them.
 func (f *ClientFlags) warnEncryptedFilter(request any) {
-	if f.warnedEncrypted || f.keys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
+	if f.warnedEncrypted || f.payloadKeys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
 		return
 	}
 	where := ""

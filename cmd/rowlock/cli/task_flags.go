@@ -35,8 +35,8 @@ type TaskFlags struct {
 	timeout      time.Duration
 	ttl          time.Duration
 	giveUpAfter  time.Duration
-	window       time.Duration // --unique-window
-	debounce     time.Duration // --debounce-max
+	uniqueWindow time.Duration
+	debounceMax  time.Duration
 	priority     uint32
 	cost         string
 	uniqueMode   string
@@ -44,13 +44,13 @@ type TaskFlags struct {
 	dependencies dependencyFlags
 	onFailure    rowlockv1.FailureHandler
 
-	// new receives the flags that need no conversion, and Changes fills in the rest.
-	new rowlockv1.NewTask
+	// task receives the flags that need no conversion, and Changes fills in the rest.
+	task rowlockv1.NewTask
 }
 
 // Add registers the flags.
 func (t *TaskFlags) Add(flags *pflag.FlagSet) {
-	flags.StringVar(&t.new.Kind, "kind", "", "task type, which selects the handler")
+	flags.StringVar(&t.task.Kind, "kind", "", "task type, which selects the handler")
 	flags.StringVar(&t.payload, "payload", "", "task input: JSON, @file, or - for stdin")
 	flags.BoolVar(&t.raw, "raw", false, "do not validate --payload as JSON")
 
@@ -58,9 +58,9 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.at, "at", "", "run the task at this time, such as 2030-01-31T08:00:00Z")
 	flags.Uint32Var(&t.priority, "priority", 5, "priority, from 0 (lowest) to 9 (highest)")
 
-	flags.Uint32Var(&t.new.MaxAttempts, "max-attempts", 0,
+	flags.Uint32Var(&t.task.MaxAttempts, "max-attempts", 0,
 		"failed attempts before dead-lettering (default: the queue's)")
-	flags.Uint32Var(&t.new.MaxWorkerDeaths, "max-worker-deaths", 0,
+	flags.Uint32Var(&t.task.MaxWorkerDeaths, "max-worker-deaths", 0,
 		"worker crashes before quarantine (default: the queue's)")
 	flags.DurationVar(&t.timeout, "timeout", 0, "timeout for each attempt (default: the queue's)")
 	flags.DurationVar(&t.ttl, "ttl", 0,
@@ -70,32 +70,33 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.cost, "cost", "",
 		"number of starts that the task counts as under a rate, 1 to 1,000,000 (default 1)")
 
-	flags.StringVar(&t.new.UniqueKey, "unique-key", "",
+	flags.StringVar(&t.task.UniqueKey, "unique-key", "",
 		"deduplication key; only one task in the queue can hold it at a time")
 	flags.StringVar(&t.uniqueMode, "unique-mode", "",
 		"action if the unique key is in use: reject, return, replace or debounce (default reject)")
-	flags.DurationVar(&t.window, "unique-window", 0,
+	flags.DurationVar(&t.uniqueWindow, "unique-window", 0,
 		"how long to hold the unique key; 0 holds it until the task finishes")
 
-	flags.StringVar(&t.new.FairKey, "fair-key", "",
+	flags.StringVar(&t.task.FairKey, "fair-key", "",
 		"fairness key, such as a tenant ID; keys in a queue take turns")
-	flags.StringVar(&t.new.SingletonKey, "singleton-key", "",
+	flags.StringVar(&t.task.SingletonKey, "singleton-key", "",
 		"run only one task with this key at a time in the queue")
-	flags.BoolVar(&t.new.Ordered, "ordered", false,
+	flags.BoolVar(&t.task.Ordered, "ordered", false,
 		"hold --singleton-key until the task finishes, so that tasks run in order")
-	flags.StringVar(&t.new.StickyKey, "sticky-key", "",
+	flags.StringVar(&t.task.StickyKey, "sticky-key", "",
 		"prefer the worker that last ran a task with this key in the queue")
-	PairsVar(flags, &t.new.Require, "require",
+	PairsVar(flags, &t.task.Require, "require",
 		"required worker labels, as key=value; pool=NAME requires a pool")
-	flags.DurationVar(&t.debounce, "debounce-max", 0,
+	flags.DurationVar(&t.debounceMax, "debounce-max", 0,
 		"with --unique-mode debounce, maximum delay since the first request; 0 is no limit")
 
-	PairsVar(flags, &t.new.Labels, "label", "task labels, as key=value")
-	flags.StringVar(&t.new.TraceContext, "trace-context", "",
+	PairsVar(flags, &t.task.Labels, "label", "task labels, as key=value")
+	flags.StringVar(&t.task.TraceContext, "trace-context", "",
 		"W3C traceparent to continue; 'rowlock enqueue' also reads TRACEPARENT")
 
-	flags.StringSliceVar(&t.new.DependsOn, "depends-on", nil, "IDs of tasks that must complete first")
-	flags.StringVar(&t.new.BatchId, "batch", "", "ID of the batch to add the task to")
+	flags.StringSliceVar(&t.task.DependsOn, "depends-on", nil,
+		"IDs of tasks that must complete first")
+	flags.StringVar(&t.task.BatchId, "batch", "", "ID of the batch to add the task to")
 	flags.StringVar(&t.onFailure.Kind, "on-failure", "",
 		"kind of the failure task to create if the task becomes a dead letter")
 	flags.StringVar(&t.onFailure.Queue, "on-failure-queue", "",
@@ -122,7 +123,9 @@ func (t *TaskFlags) AddForChild(flags *pflag.FlagSet) {
 
 // Task builds a complete task for the given queue. In addition to the checks of Part, it applies
 // the servers' checks that do not depend on their state.
-func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlockv1.NewTask, error) {
+func (t *TaskFlags) Task(
+	p *Program, flags *pflag.FlagSet, queue string,
+) (*rowlockv1.NewTask, error) {
 	task, err := t.Part(p, flags)
 	if err != nil {
 		return nil, err
@@ -171,58 +174,58 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	}
 
 	var err error
-	if t.new.RunAt, err = p.RunTime(t.at, t.delay); err != nil {
+	if t.task.RunAt, err = p.RunTime(t.at, t.delay); err != nil {
 		return nil, err
 	}
-	if t.new.UniqueMode, err = taskfile.UniqueMode(t.uniqueMode); err != nil {
+	if t.task.UniqueMode, err = taskfile.UniqueMode(t.uniqueMode); err != nil {
 		return nil, Usagef("--unique-mode %s", err)
 	}
-	if t.new.Backoff, err = t.backoff.Value(flags); err != nil {
+	if t.task.Backoff, err = t.backoff.Value(flags); err != nil {
 		return nil, err
 	}
 
-	for i, id := range t.new.DependsOn {
-		if t.new.DependsOn[i], err = TaskID(id); err != nil {
+	for i, id := range t.task.DependsOn {
+		if t.task.DependsOn[i], err = TaskID(id); err != nil {
 			return nil, err
 		}
 	}
 	if flags.Changed("batch") {
-		if t.new.BatchId, err = BatchID(t.new.BatchId); err != nil {
+		if t.task.BatchId, err = BatchID(t.task.BatchId); err != nil {
 			return nil, Usagef("--batch: %s", err)
 		}
 	}
-	if err := t.dependencies.set(&t.new); err != nil {
+	if err := t.dependencies.applyTo(&t.task); err != nil {
 		return nil, err
 	}
 
 	// The API distinguishes an absent option from a zero for these fields, so they are set only if
 	// their flags were given.
 	if t.onFailure.GetKind() != "" || t.onFailure.GetQueue() != "" {
-		t.new.OnFailure = &t.onFailure
+		t.task.OnFailure = &t.onFailure
 	}
 	if flags.Changed("priority") {
-		t.new.Priority = &t.priority
+		t.task.Priority = &t.priority
 	}
 	if err := t.setGiveUpAndCost(flags); err != nil {
 		return nil, err
 	}
 
-	t.new.DelaySeconds = max(t.delay, 0).Seconds()
-	t.new.TimeoutSeconds = t.timeout.Seconds()
-	t.new.TtlSeconds = t.ttl.Seconds()
-	t.new.UniqueWindowSeconds = t.window.Seconds()
-	t.new.DebounceMaxSeconds = t.debounce.Seconds()
+	t.task.DelaySeconds = max(t.delay, 0).Seconds()
+	t.task.TimeoutSeconds = t.timeout.Seconds()
+	t.task.TtlSeconds = t.ttl.Seconds()
+	t.task.UniqueWindowSeconds = t.uniqueWindow.Seconds()
+	t.task.DebounceMaxSeconds = t.debounceMax.Seconds()
 
-	if t.new.Payload, err = ReadPayload(p, t.payload, t.raw); err != nil {
+	if t.task.Payload, err = ReadPayload(p, t.payload, t.raw); err != nil {
 		return nil, err
 	}
-	return &t.new, nil
+	return &t.task, nil
 }
 
 // setGiveUpAndCost copies --give-up-after and --cost to the task if they were set, even to zero.
 func (t *TaskFlags) setGiveUpAndCost(flags *pflag.FlagSet) error {
 	if flags.Changed("give-up-after") {
-		t.new.GiveUpAfterSeconds = new(t.giveUpAfter.Seconds())
+		t.task.GiveUpAfterSeconds = new(t.giveUpAfter.Seconds())
 	}
 	if !flags.Changed("cost") {
 		return nil
@@ -234,7 +237,7 @@ func (t *TaskFlags) setGiveUpAndCost(flags *pflag.FlagSet) error {
 	if err != nil || parseErr != nil {
 		return Usagef("--cost %q: want an integer from 1 to 1,000,000", t.cost)
 	}
-	t.new.Cost = new(uint32(cost))
+	t.task.Cost = new(uint32(cost))
 	return nil
 }
 
@@ -261,7 +264,7 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 		}
 		source = file
 	default:
-		return jsonPayload([]byte(text), "--payload")
+		return normalizeJSONPayload([]byte(text), "--payload")
 	}
 
 	payload, err := io.ReadAll(io.LimitReader(source, taskfile.MaxPayloadBytes+1))
@@ -277,15 +280,15 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	if raw {
 		return payload, nil
 	}
-	normalized, err := jsonPayload(payload, "--payload "+text)
+	normalized, err := normalizeJSONPayload(payload, "--payload "+text)
 	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") {
 		return payload, nil // Stdin and files not named *.json can contain any bytes.
 	}
 	return normalized, err
 }
 
-// jsonPayload converts a payload to UTF-8 and checks that it is valid JSON.
-func jsonPayload(payload []byte, source string) ([]byte, error) {
+// normalizeJSONPayload converts a payload to UTF-8 and checks that it is valid JSON.
+func normalizeJSONPayload(payload []byte, source string) ([]byte, error) {
 	text, err := input.Text(payload)
 	if err == nil {
 		err = input.CheckJSON(text)
@@ -300,27 +303,28 @@ func jsonPayload(payload []byte, source string) ([]byte, error) {
 // dependencyFlags specify dependencies on outcomes other than success, and what happens when a
 // required parent fails.
 type dependencyFlags struct {
-	failure, end []string // the task IDs in --depends-on-failure and --depends-on-end
-	cancel       bool     // --cancel-on-parent-failure
+	dependsOnFailure      []string
+	dependsOnEnd          []string
+	cancelOnParentFailure bool
 }
 
-func (k *dependencyFlags) add(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&k.failure, "depends-on-failure", nil,
+func (d *dependencyFlags) add(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&d.dependsOnFailure, "depends-on-failure", nil,
 		"IDs of tasks that must fail first; if any completes, this task is cancelled (not_needed)")
-	flags.StringSliceVar(&k.end, "depends-on-end", nil,
+	flags.StringSliceVar(&d.dependsOnEnd, "depends-on-end", nil,
 		"IDs of tasks that must finish first, with any outcome")
-	flags.BoolVar(&k.cancel, "cancel-on-parent-failure", false,
+	flags.BoolVar(&d.cancelOnParentFailure, "cancel-on-parent-failure", false,
 		"cancel the task instead of dead-lettering it if a required parent fails")
 }
 
-// set adds the dependencies and the policy for a failed parent to a task.
-func (k *dependencyFlags) set(task *rowlockv1.NewTask) error {
+// applyTo adds the dependencies and the policy for a failed parent to a task.
+func (d *dependencyFlags) applyTo(task *rowlockv1.NewTask) error {
 	lists := []struct {
 		ids  []string
 		when rowlockv1.Dependency_When
 	}{
-		{k.failure, rowlockv1.Dependency_failure},
-		{k.end, rowlockv1.Dependency_any},
+		{d.dependsOnFailure, rowlockv1.Dependency_failure},
+		{d.dependsOnEnd, rowlockv1.Dependency_any},
 	}
 	for _, list := range lists {
 		for _, arg := range list.ids {
@@ -333,7 +337,7 @@ func (k *dependencyFlags) set(task *rowlockv1.NewTask) error {
 		}
 	}
 
-	if k.cancel {
+	if d.cancelOnParentFailure {
 		task.OnParentFailure = rowlockv1.ParentFailure_cancel
 	}
 	return nil

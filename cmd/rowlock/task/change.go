@@ -26,6 +26,9 @@ import (
 //   - With flags that select tasks, the command starts a bulk operation (package operation). The
 //     servers then find and change the tasks, and continue even if the command is interrupted.
 
+// taskResults holds the result of a bulk change for each of its tasks.
+type taskResults = []*rowlockv1.TaskResult
+
 // taskChange implements a command that changes either the tasks given by ID or all tasks that its
 // flags select.
 type taskChange struct {
@@ -63,8 +66,8 @@ func (t *taskChange) eligibleStates() []string {
 	return []string{"scheduled", "blocked", "pending", "dead_letter", "completed", "cancelled"}
 }
 
-// selects reports whether any of the flags that select tasks is set.
-func (t *taskChange) selects() bool {
+// hasSelection reports whether any of the flags that select tasks is set.
+func (t *taskChange) hasSelection() bool {
 	return t.all || t.queue != "" || t.kind != "" || t.where != "" || len(t.states) > 0
 }
 
@@ -76,14 +79,14 @@ func (t *taskChange) runE(
 ) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) == 0 && !t.selects():
+		case len(args) == 0 && !t.hasSelection():
 			return cli.Usagef(
 				"specify task IDs, or select tasks with --where, --queue, --state or --all")
 		case len(args) == 0:
 			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-				return t.change(ctx, cmd, c, out)
+				return t.changeSelection(ctx, cmd, c, out)
 			})
-		case t.selects():
+		case t.hasSelection():
 			return cli.Usagef(
 				"unexpected argument %q: use either IDs or a selection with --where, --queue, --state or --all",
 				args[0])
@@ -103,8 +106,8 @@ func (t *taskChange) runE(
 	}
 }
 
-// change runs a bulk operation on the tasks that the flags select.
-func (t *taskChange) change(
+// changeSelection runs a bulk operation on the tasks that the flags select.
+func (t *taskChange) changeSelection(
 	ctx context.Context, cmd *cobra.Command, c *cli.Connection, out *cli.Output,
 ) error {
 	states, err := cli.ParseStates(t.states)
@@ -176,11 +179,12 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 	grace := cmd.Flags().Duration("grace", 0,
 		"with IDs or --unique-key, give handlers this long to compensate")
 	var key keyFlags
-	key.addKey(cmd)
+	key.addUniqueKeyFlag(cmd)
 
-	run := change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
+	direct := func(ctx context.Context, c *cli.Connection, ids []string) error {
 		return cancelIDs(ctx, p, c, out, ids, *grace)
-	})
+	}
+	run := change.runE(connect, out, direct)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -192,7 +196,7 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 			// and the command would cancel the whole queue.
 			key.queue = change.queue
 			change.queue = ""
-			if change.selects() {
+			if change.hasSelection() {
 				return cli.Usagef(
 					"--unique-key names one task, and cannot be combined with --where, --kind, --state or --all")
 			}
@@ -200,7 +204,7 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 				return err
 			}
 			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-				return key.cancel(ctx, p, c, out, grace.Seconds())
+				return key.cancelHolder(ctx, p, c, out, grace.Seconds())
 			})
 		case *grace > 0 && len(args) == 0:
 			return cli.Usagef("--grace requires task IDs; for many tasks, use " +
@@ -229,8 +233,8 @@ func cancelIDs(
 // cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to
 // compensate.
 func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		if err := c.RequireFeatureLevel(ctx, stepRules, "--grace"); err != nil {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
+		if err := c.RequireFeatureLevel(ctx, levelStepRules, "--grace"); err != nil {
 			return nil, err
 		}
 		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{
@@ -245,7 +249,7 @@ func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
 
 // cancelTasks returns a bulk change that cancels tasks.
 func cancelTasks(c *cli.Connection) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		req := &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: requestID}
 		resp, err := c.TaskAPI.CancelTasks(ctx, req)
 		return resp.GetResults(), err
@@ -403,7 +407,7 @@ func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
 
 // retryTasks returns a bulk change that retries tasks.
 func retryTasks(c *cli.Connection, keepDependencies bool) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		resp, err := c.TaskAPI.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{
 			Ids:              ids,
 			RequestId:        requestID,
@@ -446,7 +450,8 @@ The data of a deleted task stays on disk and in new backups until 'rowlock vacuu
 
 	direct := func(ctx context.Context, c *cli.Connection, ids []string) error {
 		count := render.Count(len(ids), "task")
-		if err := change.Confirm.Ask(true /* destroys */, "delete %s permanently", count); err != nil {
+		err := change.Confirm.Ask(true /* destroys */, "delete %s permanently", count)
+		if err != nil {
 			return err
 		}
 		return deleteTasks(c, rowlockv1.Task_unspecified).run(ctx, out, ids)
@@ -455,11 +460,11 @@ The data of a deleted task stays on disk and in new backups until 'rowlock vacuu
 	return cmd
 }
 
-// deleteTasks returns a bulk change that deletes tasks. Unless the parameter only is
-// Task_unspecified, a task is deleted only if it is in that state.
-func deleteTasks(c *cli.Connection, only rowlockv1.Task_State) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		req := &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only}
+// deleteTasks returns a bulk change that deletes tasks. Unless onlyState is Task_unspecified, a
+// task is deleted only if it is in that state.
+func deleteTasks(c *cli.Connection, onlyState rowlockv1.Task_State) bulk {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
+		req := &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: onlyState}
 		resp, err := c.TaskAPI.DeleteTasks(ctx, req)
 		return resp.GetResults(), err
 	}

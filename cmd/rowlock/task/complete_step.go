@@ -11,8 +11,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// stepRepairs is the lowest feature level at which a cluster supports 'rowlock task complete-step'.
-const stepRepairs = 9
+// levelCompleteStep is the lowest feature level at which a cluster supports 'rowlock task
+// complete-step'.
+const levelCompleteStep = 9
 
 // completedStep is the output of 'rowlock task complete-step'.
 type completedStep struct {
@@ -78,7 +79,7 @@ func completeStep(
 	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output,
 	request *rowlockv1.CompleteStepRequest,
 ) error {
-	if err := c.RequireFeatureLevel(ctx, stepRepairs, "completing a step"); err != nil {
+	if err := c.RequireFeatureLevel(ctx, levelCompleteStep, "completing a step"); err != nil {
 		return err
 	}
 

@@ -174,7 +174,7 @@ func dlqListCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			page.Empty = func() string { return noTasks(ctx, c, dead.request()) }
+			page.Empty = func() string { return explainNoTasks(ctx, c, dead.request()) }
 			if err := listTasks(ctx, p, c, out, page, dead.request(), render.Tasks(p.Now())); err != nil || dead.queue == "" || !out.People() {
 				return err
 			}

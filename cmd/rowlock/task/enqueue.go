@@ -72,7 +72,7 @@ command with the same --request-id and the unchanged file. The command fails if 
 	csv.add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		queue, err := queueArg(args)
+		queue, err := parseQueueArg(args)
 		if err != nil {
 			return err
 		}
@@ -111,22 +111,25 @@ command with the same --request-id and the unchanged file. The command fails if 
 	return cmd
 }
 
-// queueArg returns the queue that the arguments of 'rowlock enqueue' name, or "" if there are no
+// parseQueueArg returns the queue that the arguments of 'rowlock enqueue' name, or "" if there are no
 // arguments. The command takes only one argument. A user who gives two has probably passed the
 // payload as an argument, before or after the queue, so the errors point to --payload.
-func queueArg(args []string) (string, error) {
+func parseQueueArg(args []string) (string, error) {
 	switch {
 	case len(args) == 0:
 		return "", nil
 	case len(args) == 1:
 		return args[0], nil
-	case len(args) == 2 && strings.HasPrefix(args[0], "{") && taskfile.QueueName(args[1]):
+	case len(args) == 2 && looksLikePayload(args[0]) && taskfile.QueueName(args[1]):
 		return "", cli.Usagef(
 			"pass the queue as the argument and the payload with --payload: rowlock enqueue %s --payload '%s'",
 			args[1], args[0])
 	}
 	return "", cli.Usagef("unexpected argument %q: pass the payload with --payload", args[1])
 }
+
+// looksLikePayload reports whether an argument starts like a JSON object.
+func looksLikePayload(arg string) bool { return strings.HasPrefix(arg, "{") }
 
 // enqueueOne enqueues one task and prints its ID. With --wait, it also waits for the task to finish.
 func enqueueOne(
@@ -141,7 +144,7 @@ func enqueueOne(
 
 	result := resp.GetResults()[0]
 	if status := result.GetError(); status.GetCode() != 0 {
-		return cli.Exitf(cli.ExitCode(status.GetCode()), "%s", refusal(result))
+		return cli.Exitf(cli.ExitCode(status.GetCode()), "%s", describeRefusal(result))
 	}
 	if !result.GetExisting() {
 		p.TellPast("at", task.GetRunAt(), "the task runs immediately")
@@ -184,8 +187,8 @@ func enqueueOne(
 	return nil
 }
 
-// refusal returns the message for a rejected task, including the ID of any conflicting task.
-func refusal(result *rowlockv1.EnqueueResult) string {
+// describeRefusal returns the message for a rejected task, including the ID of any conflicting task.
+func describeRefusal(result *rowlockv1.EnqueueResult) string {
 	text := result.GetError().GetMessage()
 	if id := result.GetTaskId(); id != "" && !strings.Contains(text, id) {
 		text += " (by task " + id + ")"
@@ -204,7 +207,8 @@ func awaitTask(
 	task, err := awaitEnd(waitCtx, p, c, out, id)
 	if err != nil {
 		code, text := cli.Explain(ctx, err)
-		if ctx.Err() == nil && waitCtx.Err() != nil { // only --wait-timeout has expired
+		waitTimedOut := ctx.Err() == nil && waitCtx.Err() != nil
+		if waitTimedOut {
 			code = cli.ExitFailed
 			text = fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
 		}

@@ -22,6 +22,13 @@ import (
 // duplicates: for a request that the servers have already applied, they return the recorded
 // response and enqueue nothing. Such a response is called replayed. enqueue_resume.go checks that
 // the file has not changed in between, and enqueue_table.go has the flags for CSV and TSV.
+//
+// For example, if the first run of a file with three batches is killed before it sends the third:
+//
+//	batch  first run  second run, with the same --request-id
+//	0      enqueued   replayed
+//	1      enqueued   replayed
+//	2      not sent   enqueued
 
 // enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any
 // task.
@@ -53,7 +60,7 @@ func enqueueFile(
 		sender := &fileSender{
 			p:         p,
 			call:      call,
-			tasks:     c.TaskAPI,
+			taskAPI:   c.TaskAPI,
 			total:     total,
 			summaries: file.Summaries(),
 		}
@@ -66,17 +73,17 @@ func enqueueFile(
 			}
 		}
 
-		sender.bar = p.Progress(int64(total), "enqueued", "tasks")
-		sender.out = cli.NewList(out, sender.table)
+		sender.progress = p.Progress(int64(total), "enqueued", "tasks")
+		sender.out = cli.NewList(out, sender.printIDs)
 		err := file.Batches(func(batch taskfile.Batch) error { return sender.send(ctx, batch) })
-		sender.bar.Stop()
+		sender.progress.Stop()
 		closeErr := sender.out.Close("No tasks.")
 		if err == nil {
 			err = closeErr
 		}
 
 		p.TellPast("at", defaults.GetRunAt(), "the tasks run immediately")
-		return sender.outcome(err)
+		return sender.summarize(err)
 	})
 }
 
@@ -106,28 +113,28 @@ func fileDefaults(
 
 // fileSender sends the batches of a file and counts the results.
 type fileSender struct {
-	p     *cli.Program
-	call  *cli.CallFlags
-	tasks rowlockv1.TaskServiceClient
-	out   *render.List[fileResult]
-	bar   *cli.Progress
-	total int // the number of tasks in the file
+	p        *cli.Program
+	call     *cli.CallFlags
+	taskAPI  rowlockv1.TaskServiceClient
+	out      *render.List[fileResult]
+	progress *cli.Progress
+	total    int // the number of tasks in the file
 
 	// summaries has the digest and the line range of each batch.
 	summaries []taskfile.Summary
 	// verified has the numbers of the batches that an earlier run sent with the same content.
 	verified map[int]bool
 
-	batches  int   // the number of batches that have been sent
-	accepted int   // the number of tasks that the servers have accepted
-	refused  int   // the number of tasks that the servers have rejected
-	first    error // the error of the first rejected task
+	batchesSent  int
+	accepted     int   // the number of tasks that the servers have accepted
+	refused      int   // the number of tasks that the servers have rejected
+	firstRefusal error // the error of the first rejected task
 
-	// replayed counts the tasks whose batch got a replayed response but is not in verified. Those
-	// lines may have changed since the earlier run, so outcome warns about them.
-	replayed int
-	// lastReplayed is the line number of the last task that replayed counts.
-	lastReplayed int
+	// replayedTasks counts the tasks whose batch got a replayed response but is not in verified. Those
+	// lines may have changed since the earlier run, so summarize warns about them.
+	replayedTasks int
+	// lastReplayedLine is the line number of the last task that replayedTasks counts.
+	lastReplayedLine int
 }
 
 // fileResult is the result of enqueueing one task from a file.
@@ -142,24 +149,25 @@ type fileResult struct {
 func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
 	// A file that takes several requests can be left half sent. The request ID is printed before the
 	// first request, because the command cannot print it after being killed.
-	if s.batches == 0 && len(batch.Tasks) < s.total {
+	isFirstOfSeveral := s.batchesSent == 0 && len(batch.Tasks) < s.total
+	if isFirstOfSeveral {
 		fmt.Fprintf(s.p.Stderr,
 			"To resume after an interruption, repeat the command with --request-id %s\n",
 			s.call.RequestID)
 	}
 
-	request := s.request(s.batches)
+	request := s.request(s.batchesSent)
 	request.Tasks = batch.Tasks
-	resp, err := s.tasks.Enqueue(ctx, request)
+	resp, err := s.taskAPI.Enqueue(ctx, request)
 	if err != nil {
 		return cli.InLine(err, batch.Lines)
 	}
 
-	unverified := resp.GetReplayed() && !s.verified[s.batches]
-	s.batches++
+	unverified := resp.GetReplayed() && !s.verified[s.batchesSent]
+	s.batchesSent++
 	if unverified {
-		s.replayed += len(batch.Tasks)
-		s.lastReplayed = batch.Lines[len(batch.Lines)-1]
+		s.replayedTasks += len(batch.Tasks)
+		s.lastReplayedLine = batch.Lines[len(batch.Lines)-1]
 	}
 
 	page := make([]fileResult, len(resp.GetResults()))
@@ -174,20 +182,20 @@ func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
 			continue
 		}
 		s.refused++
-		if s.first == nil {
+		if s.firstRefusal == nil {
 			code := cli.ExitCode(result.GetError().GetCode())
-			s.first = cli.Exitf(code, "line %d: %s", batch.Lines[i], refusal(result))
+			s.firstRefusal = cli.Exitf(code, "line %d: %s", batch.Lines[i], describeRefusal(result))
 		}
 	}
 
 	// Remove the progress bar from the terminal while the results are printed.
-	s.bar.Clear()
-	defer s.bar.Add(len(page))
+	s.progress.Clear()
+	defer s.progress.Add(len(page))
 	return s.out.Page(page)
 }
 
-// table prints the IDs of the accepted tasks, one per line.
-func (s *fileSender) table(t *render.Table, page []fileResult) {
+// printIDs prints the IDs of the accepted tasks, one per line.
+func (s *fileSender) printIDs(t *render.Table, page []fileResult) {
 	for _, result := range page {
 		if result.Error == nil {
 			t.Line(result.TaskID)
@@ -195,9 +203,9 @@ func (s *fileSender) table(t *render.Table, page []fileResult) {
 	}
 }
 
-// outcome prints a summary and returns the command's error. If err is not nil, it adds advice on
+// summarize prints a summary and returns the command's error. If err is not nil, it adds advice on
 // how to resume.
-func (s *fileSender) outcome(err error) error {
+func (s *fileSender) summarize(err error) error {
 	if err != nil {
 		code, text := cli.Explain(context.Background(), err)
 		return cli.Exitf(code,
@@ -206,14 +214,14 @@ func (s *fileSender) outcome(err error) error {
 	}
 
 	fmt.Fprintf(s.p.Stderr, "Enqueued %d of %s.\n", s.accepted, render.Count(s.total, "task"))
-	if s.replayed > 0 {
+	if s.replayedTasks > 0 {
 		fmt.Fprintf(s.p.Stderr,
 			"The results for %s were replayed from an earlier request. "+
 				"If you changed the file at or before line %d since then, tasks may be missing or duplicated.\n",
-			render.Count(s.replayed, "task"), s.lastReplayed)
+			render.Count(s.replayedTasks, "task"), s.lastReplayedLine)
 	}
-	if s.first != nil {
-		code, text := cli.Explain(context.Background(), s.first)
+	if s.firstRefusal != nil {
+		code, text := cli.Explain(context.Background(), s.firstRefusal)
 		return cli.Exitf(code, "%s refused, the first in %s", render.Count(s.refused, "task"), text)
 	}
 	return nil

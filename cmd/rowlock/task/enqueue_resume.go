@@ -29,7 +29,7 @@ func (s *fileSender) verify(ctx context.Context) error {
 	s.verified = map[int]bool{}
 	first, last := -1, -1 // the batches in doubt
 	for batch := range len(s.summaries) + 1 {
-		resp, err := s.tasks.Enqueue(ctx, s.request(batch))
+		resp, err := s.taskAPI.Enqueue(ctx, s.request(batch))
 		switch code := status.Code(err); {
 		case code == codes.InvalidArgument: // an older server, which requires tasks
 			return s.doubt(first, len(s.summaries))

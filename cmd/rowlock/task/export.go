@@ -102,7 +102,7 @@ func (e *export) pass(ctx context.Context, c *cli.Connection, states []rowlockv1
 func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1.Task) (int, error) {
 	whole := page[:0]
 	for _, t := range page {
-		switch err := completeJournal(ctx, c, t.GetId(), t.GetJournal(), e.request.GetStale()); {
+		switch err := fetchRestOfJournal(ctx, c, t.GetId(), t.GetJournal(), e.request.GetStale()); {
 		case err == nil:
 			whole = append(whole, t)
 		case !errors.Is(err, client.ErrNotFound):

@@ -23,6 +23,12 @@ import (
 // called notes, which 'task retry' prints after its results. The type bulk (bulk.go) holds the
 // function that sends a request for a list of task IDs, so a warning is added by wrapping that
 // function.
+//
+// For example, a plain retry with a table as its output is wrapped twice:
+//
+//	noteReasons           explains the tasks before the retry, and warns after it
+//	  noteRepeatedSteps   warns after the retry about copies of finished tasks
+//	    retryTasks        sends the request
 
 func stepsCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -55,9 +61,9 @@ A finished task has large step results only if its queue had --keep-step-values 
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			// An empty journal with More set makes completeJournal read from the first page.
+			// An empty journal with More set makes fetchRestOfJournal read from the first page.
 			journal := &rowlockv1.Journal{More: true}
-			if err := completeJournal(ctx, c, id, journal, *stale); err != nil {
+			if err := fetchRestOfJournal(ctx, c, id, journal, *stale); err != nil {
 				return cli.AboutTask(id, err)
 			}
 
@@ -88,9 +94,9 @@ func printStepNotes(w io.Writer, entries []render.Step) {
 	}
 }
 
-// completeJournal fetches the entries that follow those in journal, and appends them. It does
+// fetchRestOfJournal fetches the entries that follow those in journal, and appends them. It does
 // nothing if journal is nil or its More field is false.
-func completeJournal(
+func fetchRestOfJournal(
 	ctx context.Context, c *cli.Connection, id string, journal *rowlockv1.Journal, stale bool,
 ) error {
 	return appendPages(ctx, c, &rowlockv1.ListStepsRequest{TaskId: id, Stale: stale}, journal)
@@ -118,17 +124,17 @@ func appendPages(
 	return nil
 }
 
-// stepRules is the feature level that adds mailboxes, graceful cancellation and --only-step. An
+// levelStepRules is the feature level that adds mailboxes, graceful cancellation and --only-step. An
 // older server would silently ignore the request fields of these features, so the commands check
 // the level before they send such a request.
-const stepRules = 6
+const levelStepRules = 6
 
 // retryStep returns a bulk change for a single task ID. It retries the task from the named journal
 // entry on or, if only is set, repeats just that entry. It describes the effect in notes.
 func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		if only {
-			if err := c.RequireFeatureLevel(ctx, stepRules, "--only-step"); err != nil {
+			if err := c.RequireFeatureLevel(ctx, levelStepRules, "--only-step"); err != nil {
 				return nil, err
 			}
 		}
@@ -148,26 +154,26 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 			result.NewId = response.GetTaskId()
 		}
 
-		describeRemoved(notes, response)
+		noteRemoved(notes, response)
 		if err == nil {
 			fmt.Fprint(notes, kept)
 			if !only {
 				noteIdempotencyKeys(ctx, c, result, notes)
 			}
 		}
-		return []*rowlockv1.TaskResult{result}, err
+		return taskResults{result}, err
 	}
 	return bulk{done: "retried", call: call}
 }
 
 // noteIdempotencyKeys warns that repeated steps keep their idempotency keys. There is one
 // exception, for which it writes nothing: if the retry created a new task and the cluster's feature
-// level is below stepRules, the steps get new keys.
+// level is below levelStepRules, the steps get new keys.
 func noteIdempotencyKeys(
 	ctx context.Context, c *cli.Connection, result *rowlockv1.TaskResult, notes io.Writer,
 ) {
 	if result.GetNewId() != "" {
-		if err := c.RequireFeatureLevel(ctx, stepRules, "a retry"); err != nil {
+		if err := c.RequireFeatureLevel(ctx, levelStepRules, "a retry"); err != nil {
 			return
 		}
 	}
@@ -182,8 +188,8 @@ func isArrivedSignal(entry *rowlockv1.JournalEntry) bool {
 		entry.GetState() == rowlockv1.JournalEntry_done
 }
 
-// describeRemoved lists the entries that a retry has removed from the journal.
-func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
+// noteRemoved lists the entries that a retry has removed from the journal.
+func noteRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
 	// A replayed response means that an earlier try of the same request had already changed the journal.
 	if response.GetReplayed() {
 		return
@@ -240,17 +246,18 @@ func describeKeptSignals(ctx context.Context, c *cli.Connection, id, name string
 // only the first 100 copied tasks are checked.
 func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	checksLeft := 100
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		results, err := retry.call(ctx, ids, requestID)
 		for _, result := range results {
 			// A task that is corrected in place keeps its ID and its steps.
 			isNewTask := result.GetNewId() != "" && result.GetNewId() != result.GetId()
-			if !isNewTask || result.GetError().GetCode() != 0 || checksLeft == 0 {
+			refused := result.GetError().GetCode() != 0
+			if !isNewTask || refused || checksLeft == 0 {
 				continue
 			}
 
 			checksLeft--
-			if keys := repeatedKeys(ctx, c, result.GetId()); keys != "" {
+			if keys := describeRepeatedKeys(ctx, c, result.GetId()); keys != "" {
 				fmt.Fprintf(notes,
 					"Warning: task %s had finished, so task %s runs all its steps again, with %s idempotency keys. "+
 						"Use --from-step to keep earlier steps.\n",
@@ -262,15 +269,15 @@ func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	return bulk{done: retry.done, call: call}
 }
 
-// repeatedKeys says which idempotency keys the copy of the finished task id uses when it runs that
-// task's steps again. It returns "new" or "the same", for use in a sentence, or "" if no step runs
-// again. The retry has already succeeded, so errors are not reported.
-func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
+// describeRepeatedKeys says which idempotency keys the copy of the finished task id uses when it
+// runs that task's steps again. It returns "new" or "the same", for use in a sentence, or "" if no
+// step runs again. The retry has already succeeded, so errors are not reported.
+func describeRepeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 	steps, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true})
 	if steps.GetJournal().GetTotal() == 0 {
 		return ""
 	}
-	if err := c.RequireFeatureLevel(ctx, stepRules, "a retry"); err != nil {
+	if err := c.RequireFeatureLevel(ctx, levelStepRules, "a retry"); err != nil {
 		return "new"
 	}
 
@@ -289,11 +296,12 @@ func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 // prevent the retry.
 func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string) bulk {
 	checksLeft := 100
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		explanations := make([]*rowlockv1.ExplainTaskResponse, min(checksLeft, len(ids)))
 		checksLeft -= len(explanations)
 		for i := range explanations {
-			explanations[i], _ = c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: ids[i]})
+			req := &rowlockv1.ExplainTaskRequest{Id: ids[i]}
+			explanations[i], _ = c.TaskAPI.ExplainTask(ctx, req)
 		}
 
 		results, err := retry.call(ctx, ids, requestID)

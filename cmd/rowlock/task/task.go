@@ -56,7 +56,7 @@ func getCommand(p *cli.Program) *cobra.Command {
 			"  rowlock task get --queue mail --unique-key reminder-42",
 	}
 
-	key := addKeyFlags(cmd, 1 /* most */)
+	key := addKeyFlags(cmd, 1 /* maxIDs */)
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
@@ -65,7 +65,7 @@ func getCommand(p *cli.Program) *cobra.Command {
 		"show the task's dependencies and dependents in its workflow")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := key.id(args)
+		id, err := key.parseID(args)
 		if err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ exits with code 5. --all searches to the end.`,
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			request.Stale = page.Stale
 			warnOfDroppedResults(ctx, p, c, request)
-			page.Empty = func() string { return noTasks(ctx, c, request) }
+			page.Empty = func() string { return explainNoTasks(ctx, c, request) }
 			// A search may find nothing because the matching tasks have left the history. That can happen
 			// only to finished tasks, which are never listed without --state.
 			if len(request.GetStates()) > 0 && request.GetWhere() != "" {
@@ -226,13 +226,16 @@ func warnOfDroppedResults(
 	}
 }
 
-// noTasks returns the message for an empty list. It points out a queue that does not exist, and
+// explainNoTasks returns the message for an empty list. It points out a queue that does not exist, and
 // that finished tasks are listed separately.
-func noTasks(ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksRequest) string {
+func explainNoTasks(
+	ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksRequest,
+) string {
 	if queue := req.GetQueue(); queue != "" {
 		_, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue})
 		if errors.Is(err, client.ErrNotFound) {
-			return fmt.Sprintf("No tasks: there is no queue %q; 'rowlock queue list' shows all.", queue)
+			return fmt.Sprintf("No tasks: there is no queue %q; 'rowlock queue list' shows all.",
+				queue)
 		}
 	}
 
@@ -244,16 +247,16 @@ func noTasks(ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksReq
 	case filtered:
 		return "No live tasks match; use --state completed to list finished tasks."
 	}
-	return noLiveTasks(ctx, c, req.GetQueue())
+	return explainNoLiveTasks(ctx, c, req.GetQueue())
 }
 
 // noTasksMessage is the default message for an empty list.
 const noTasksMessage = "No tasks."
 
-// noLiveTasks returns the message for an empty list of live tasks in a queue, or in all queues if
-// queue is "". If tasks have completed there and the history is not empty, the message says how to
-// list them.
-func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
+// explainNoLiveTasks returns the message for an empty list of live tasks in a queue, or in all
+// queues if queue is "". If tasks have completed there and the history is not empty, the message
+// says how to list them.
+func explainNoLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 	var completed, inHistory uint64
 	for cursor := ""; ; {
 		req := &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor}
@@ -346,7 +349,7 @@ func moveCommand(p *cli.Program) *cobra.Command {
 
 // moveTasks returns a bulk change that moves tasks to a queue.
 func moveTasks(c *cli.Connection, queue string) bulk {
-	call := func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	call := func(ctx context.Context, ids []string, requestID string) (taskResults, error) {
 		req := &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: requestID}
 		resp, err := c.TaskAPI.MoveTasks(ctx, req)
 		return resp.GetResults(), err
@@ -363,7 +366,7 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 			"  rowlock task reschedule --queue mail --unique-key reminder-42 --delay 24h",
 	}
 
-	key := addKeyFlags(cmd, 1 /* most */)
+	key := addKeyFlags(cmd, 1 /* maxIDs */)
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
@@ -372,7 +375,7 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 	priority := cmd.Flags().Uint32("priority", 5, "priority, from 0 (lowest) to 9 (highest)")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := key.id(args)
+		id, err := key.parseID(args)
 		if err != nil {
 			return err
 		}

@@ -17,47 +17,49 @@ type keyFlags struct{ queue, uniqueKey string }
 
 // addKeyFlags adds --queue and --unique-key to a command that otherwise takes task IDs, and sets
 // the command's argument check. With the flags, the command takes no arguments. Without them, it
-// takes at least one ID, and the parameter most is the maximum.
-func addKeyFlags(cmd *cobra.Command, most int) *keyFlags {
+// takes from one to maxIDs task IDs, with no limit if maxIDs is negative.
+func addKeyFlags(cmd *cobra.Command, maxIDs int) *keyFlags {
 	key := &keyFlags{}
 	cmd.Flags().StringVar(&key.queue, "queue", "", "queue of the task, with --unique-key")
-	key.addKey(cmd)
+	key.addUniqueKeyFlag(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("queue") || cmd.Flags().Changed("unique-key") {
 			return key.check(args)
 		}
-		return cli.Args(1, most)(cmd, args)
+		return cli.Args(1, maxIDs)(cmd, args)
 	}
 	return key
 }
 
-// addKey registers only --unique-key. A command that has its own --queue flag calls it directly.
-func (k *keyFlags) addKey(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&k.uniqueKey, "unique-key", "", "unique key of the task, instead of its ID")
+// addUniqueKeyFlag registers only --unique-key. A command that has its own --queue flag calls it
+// directly.
+func (k *keyFlags) addUniqueKeyFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&k.uniqueKey, "unique-key", "",
+		"unique key of the task, instead of its ID")
 }
 
 // check validates a command line that has --queue or --unique-key. It must have both, and no task ID.
 func (k *keyFlags) check(args []string) error {
 	switch {
 	case len(args) > 0:
-		return cli.Usagef("unexpected argument %q: use either a task ID or --queue and --unique-key",
-			args[0])
+		return cli.Usagef(
+			"unexpected argument %q: use either a task ID or --queue and --unique-key", args[0])
 	case k.queue == "" || k.uniqueKey == "":
 		return cli.Usagef("--queue and --unique-key must be used together")
 	}
 	return nil
 }
 
-// id returns the task ID in args, or "" if the task is named by its key.
-func (k *keyFlags) id(args []string) (string, error) {
+// parseID returns the task ID in args, or "" if the task is named by its key.
+func (k *keyFlags) parseID(args []string) (string, error) {
 	if k.uniqueKey != "" {
 		return "", nil
 	}
 	return cli.TaskID(args[0])
 }
 
-// ids is like id, for several tasks.
-func (k *keyFlags) ids(p *cli.Program, args []string) ([]string, error) {
+// parseIDs is like parseID, for several tasks.
+func (k *keyFlags) parseIDs(p *cli.Program, args []string) ([]string, error) {
 	if k.uniqueKey != "" {
 		return nil, nil
 	}
@@ -73,8 +75,10 @@ func (k *keyFlags) requireSupport(ctx context.Context, c *cli.Connection) error 
 	return c.RequireFeatureLevel(ctx, protocol.LevelByKey, "--unique-key")
 }
 
-// resolve returns ids, or the ID of the key's holder if the task is named by its key.
-func (k *keyFlags) resolve(ctx context.Context, c *cli.Connection, ids []string) ([]string, error) {
+// resolveIDs returns ids, or the ID of the key's holder if the task is named by its key.
+func (k *keyFlags) resolveIDs(
+	ctx context.Context, c *cli.Connection, ids []string,
+) ([]string, error) {
 	if k.uniqueKey == "" {
 		return ids, nil
 	}
@@ -85,8 +89,8 @@ func (k *keyFlags) resolve(ctx context.Context, c *cli.Connection, ids []string)
 	return []string{holder.ID}, nil
 }
 
-// cancel cancels the key's holder, and prints the result.
-func (k *keyFlags) cancel(
+// cancelHolder cancels the key's holder, and prints the result.
+func (k *keyFlags) cancelHolder(
 	ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, graceSeconds float64,
 ) error {
 	if err := k.requireSupport(ctx, c); err != nil {
@@ -106,7 +110,7 @@ func (k *keyFlags) cancel(
 	// bulk.run prints results in the form that users know from cancelling by ID, but it expects to
 	// send the request itself. The request has already been sent, so give it a function that only
 	// returns the results.
-	replay := func(context.Context, []string, string) ([]*rowlockv1.TaskResult, error) {
+	replay := func(context.Context, []string, string) (taskResults, error) {
 		return resp.GetResults(), nil
 	}
 	report := bulk{done: "cancelled", call: replay}

@@ -39,7 +39,7 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 		if err := cli.CheckWaitTimeout(*timeout, true); err != nil {
 			return err
 		}
-		ids, err := key.ids(p, args)
+		ids, err := key.parseIDs(p, args)
 		switch named := cmd.Flags().Changed("checkpoint"); {
 		case err != nil:
 			return err
@@ -49,7 +49,7 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 			return cli.Usagef("--after requires --checkpoint")
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			ids, err := key.resolve(ctx, c, ids)
+			ids, err := key.resolveIDs(ctx, c, ids)
 			if err != nil {
 				return err
 			}
