@@ -16,7 +16,8 @@ var commonFlags = map[string]string{
 	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues raft-addr",
 	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config " +
 		"data-dir http-addr join node-id raft-addr tls-ca tls-cert tls-key",
-	"rowlock worker": "concurrency crontab exec grace-period http kinds max-running queues until-empty",
+	"rowlock worker": "concurrency crontab exec grace-period http kinds max-running queues " +
+		"until-empty",
 	"rowlock enqueue": "at csv-field delay from-file kind max-attempts output payload priority " +
 		"request-id timeout unique-key wait",
 
@@ -32,14 +33,16 @@ var commonFlags = map[string]string{
 		"queue state where yes",
 
 	"rowlock dlq purge": "all dry-run group kind output queue where yes",
-	"rowlock dlq retry": "all canary dry-run group keep-dependencies kind output queue rate where yes",
+	"rowlock dlq retry": "all canary dry-run group keep-dependencies kind output queue rate " +
+		"where yes",
 
-	"rowlock schedule put": "catch-up cron dry-run every kind max-attempts output overlap payload " +
-		"timeout zone",
-	"rowlock schedule set": "catch-up cron dry-run every kind max-attempts output overlap payload " +
-		"timeout zone",
+	"rowlock schedule put": "catch-up cron dry-run every kind max-attempts output overlap " +
+		"payload timeout zone",
+	"rowlock schedule set": "catch-up cron dry-run every kind max-attempts output overlap " +
+		"payload timeout zone",
 
-	"rowlock backup extract": "from id identity kind output queue state to to-time verify-key where",
+	"rowlock backup extract": "from id identity kind output queue state to to-time verify-key " +
+		"where",
 	"rowlock backup import": "dry-run from id identity on-conflict output queue state verify-key " +
 		"where yes",
 	"rowlock backup prune": "all archive-keep cluster-id dry-run from identity keep-daily " +

@@ -69,11 +69,11 @@ values of --format are:
 
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	var put putFlags
-	put.add(cmd.Flags())
+	var given putFlags
+	given.add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		req, err := put.request(p, cmd.Flags(), args[0])
+		req, err := given.request(p, cmd.Flags(), args[0])
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,8 @@ func (f *putFlags) request(
 	}
 
 	hasThreshold := req.FailureRate != nil || req.AgeSeconds != nil || req.DeadLetters != nil
-	if !hasThreshold && len(req.Schedules) == 0 && !req.QueueWarnings {
+	hasCondition := hasThreshold || len(req.Schedules) > 0 || req.QueueWarnings
+	if !hasCondition {
 		return nil, cli.Usagef(
 			"--queue-warnings, --schedules, --failure-rate, --age or --dead-letters is required")
 	}
@@ -189,14 +190,14 @@ func putAlert(
 
 // parsePercent converts a percentage such as "5%" to a fraction in [0, 1).
 func parsePercent(text string) (float64, error) {
-	number, ok := strings.CutSuffix(text, "%")
+	number, hasSign := strings.CutSuffix(text, "%")
 	percent, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if err != nil {
 		return 0, err
 	}
 
-	// The range check is negated so that it also rejects NaN.
-	if !ok || !(percent >= 0 && percent < 100) {
+	inRange := percent >= 0 && percent < 100 // false for NaN
+	if !hasSign || !inRange {
 		return 0, strconv.ErrRange
 	}
 	return percent / 100, nil
@@ -229,10 +230,11 @@ func readURL(p *cli.Program, file string) (string, error) {
 
 func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List alerts with their state, causes and delivery status",
-		Example: "  rowlock alert list\n  rowlock alert list -o json | jq '.[] | select(.causes != [])'",
-		Args:    cli.Args(0, 0),
+		Use:   "list",
+		Short: "List alerts with their state, causes and delivery status",
+		Example: "  rowlock alert list\n" +
+			"  rowlock alert list -o json | jq '.[] | select(.causes != [])'",
+		Args: cli.Args(0, 0),
 	}
 
 	connect := p.ClientFlags(cmd.Flags())

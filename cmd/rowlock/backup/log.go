@@ -28,8 +28,8 @@ import (
 // and archives of one timeline.
 //
 // 'rowlock backup log' continues the chain at a destination. It finds the end of the chain
-// (findChainEnd), reads the later entries through the API (read), and writes them as archives
-// (ship).
+// (findChainEnd), reads the later entries through the API (readEntries), and writes them as archives
+// (writeArchive).
 
 // archivedLog is the output of 'rowlock backup log'.
 type archivedLog struct {
@@ -41,7 +41,7 @@ type archivedLog struct {
 	Entries     uint64    `json:"entries"`
 	Archives    int       `json:"archives"`
 	Bytes       int64     `json:"bytes"`
-	StateTime   time.Time `json:"state_time,omitzero"` // the cluster's time after the entry at Index
+	StateTime   time.Time `json:"state_time,omitzero"` // the cluster's time after entry Index
 }
 
 func logCommand(p *cli.Program) *cobra.Command {
@@ -88,7 +88,12 @@ DESTINATION is a directory or s3://bucket/prefix.`,
 		}
 
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			shipper := logShipper{p: p, archives: c.ArchiveAPI, to: destination, options: options}
+			shipper := logShipper{
+				p:           p,
+				archiveAPI:  c.ArchiveAPI,
+				destination: destination,
+				options:     options,
+			}
 			if err := shipper.run(ctx, c.ClusterAPI); err != nil {
 				return err
 			}
@@ -109,17 +114,17 @@ func (d *archivedLog) table(t *render.Table) {
 
 // logShipper archives the log entries that were committed since the last archive.
 type logShipper struct {
-	p        *cli.Program
-	archives rowlockv1.ArchiveServiceClient
-	to       bucket.Bucket
-	options  archive.Options
-	result   archivedLog
+	p           *cli.Program
+	archiveAPI  rowlockv1.ArchiveServiceClient
+	destination bucket.Bucket
+	options     archive.Options
+	result      archivedLog
 
 	// appliedIndex is the last log index that the responding member had applied, according to the
-	// first response in the latest call of read.
+	// first response in the latest call of readEntries.
 	appliedIndex uint64
-	// lastResponse is the latest response that read received. ship copies the member's ID, version
-	// and feature level from it into the archive's manifest.
+	// lastResponse is the latest response that readEntries received. writeArchive copies the member's
+	// ID, version and feature level from it into the archive's manifest.
 	lastResponse *rowlockv1.ReadLogResponse
 }
 
@@ -134,14 +139,14 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		timeline = archive.Timeline0
 	}
 	l.result = archivedLog{
-		Destination: l.to.String(),
+		Destination: l.destination.String(),
 		ClusterID:   status.GetClusterId(),
 		Timeline:    timeline,
 	}
 
 	// Refuse to write without encryption or signing if the destination's record of keys has it. A
 	// command without keys takes the recorded recipients, unless the record also has a signing key.
-	if err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options); err != nil {
+	if err := protect(ctx, l.p, l.destination, l.result.ClusterID, &l.options); err != nil {
 		return err
 	}
 
@@ -160,34 +165,45 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		return err
 	}
 
-	// A busy cluster's log keeps growing, so the loop needs a fixed goal. The initial goal only
-	// ensures one iteration, which replaces it with the member's applied index. Entries beyond the
-	// goal may be left for the next run.
-	for goal := end.Index + 1; end.Index < goal; {
-		next, err := l.ship(ctx, end)
+	if end, err = l.catchUp(ctx, end); err != nil {
+		return err
+	}
+	return l.noteArchived(ctx, end.Index)
+}
+
+// catchUp writes archives from the end of the chain up to the member's applied index, and returns
+// the new end.
+//
+// A busy cluster's log keeps growing, so the loop needs a fixed goal. The goal is the applied index
+// that the member reports while the first archive is read. Entries beyond it may be left for the
+// next run.
+func (l *logShipper) catchUp(ctx context.Context, end logarchive.Link) (logarchive.Link, error) {
+	goal := end.Index + 1 // forces the first iteration, which learns the real goal
+	for end.Index < goal {
+		isFirstArchive := end.Index == l.result.After
+		next, err := l.writeArchive(ctx, end)
 		if err != nil {
-			return err
+			return end, err
 		}
-		if end.Index == l.result.After {
+		if isFirstArchive {
 			goal = l.appliedIndex
 		}
 		end = next
 	}
-
-	return l.noteArchived(ctx, end.Index)
+	return end, nil
 }
 
 // noteArchived tells the cluster that the log is archived up to an index. The members retain the
 // entries after that index for the next archive.
 func (l *logShipper) noteArchived(ctx context.Context, index uint64) error {
-	_, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: index})
+	_, err := l.archiveAPI.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: index})
 	return err
 }
 
 // findChainEnd returns the position after which archiving resumes. The destination must have a full
 // backup of the current timeline.
 func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err error) {
-	lines, err := logarchive.List(ctx, l.to, l.result.ClusterID)
+	lines, err := logarchive.List(ctx, l.destination, l.result.ClusterID)
 	if err != nil {
 		return end, err
 	}
@@ -195,13 +211,13 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 	for i := range lines {
 		if lines[i].Timeline == l.result.Timeline && len(lines[i].Fulls) > 0 {
 			l.warnOfNewRecipients(ctx, &lines[i])
-			return l.resumePoint(ctx, &lines[i], l.options.Keys())
+			return l.findResumePoint(ctx, &lines[i], l.options.Keys())
 		}
 	}
 
 	return end, cli.Exitf(cli.ExitRefused,
 		"there is no full backup of cluster %s on timeline %s at %s to start from: create one with 'rowlock backup save --to %s'",
-		l.result.ClusterID, l.result.Timeline, l.to, l.to)
+		l.result.ClusterID, l.result.Timeline, l.destination, l.destination)
 }
 
 // warnOfNewRecipients warns if no full backup is encrypted for the same recipients, or public keys,
@@ -213,24 +229,32 @@ func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.L
 	}
 
 	for _, full := range slices.Backward(line.Fulls) {
-		manifest, err := logarchive.ReadManifest(ctx, l.to, full.Name, l.options.Keys())
+		manifest, err := logarchive.ReadManifest(ctx, l.destination, full.Name, l.options.Keys())
 		if err == nil && l.options.SameRecipients(manifest.Body) {
 			return
 		}
 	}
 	fmt.Fprintf(l.p.Stderr,
 		"rowlock: warning: no full backup at %s is known to have these recipients: run 'rowlock backup save' with the same keys\n",
-		l.to)
+		l.destination)
 }
 
-// resumePoint returns the position after which archiving resumes on a timeline. It prefers the end
+// findResumePoint returns the position after which archiving resumes on a timeline. It prefers the end
 // of the last log archive, so that a newer full backup leaves no gap in the archived log. If the
 // members no longer have those entries, it resumes after that backup.
-func (l *logShipper) resumePoint(
+//
+// For example, with full backups at the indexes 100 and 500:
+//
+//	archived entries  entries that members have  resumes after
+//	none              any                        500, the newest full backup
+//	101 to 300        from 200 on                300, the tail, which closes the gap
+//	101 to 300        from 400 on                500, and 301 to 500 stay unarchived
+//	101 to 700        any                        700, the last archive
+func (l *logShipper) findResumePoint(
 	ctx context.Context, line *logarchive.Line, keys archive.Keys,
 ) (logarchive.Link, error) {
 	// Ignore unusable archives at the end of the chain, so that their entries are archived again.
-	usable, skipped, err := line.Sound(ctx, l.to, keys)
+	usable, skipped, err := line.Sound(ctx, l.destination, keys)
 	if err != nil {
 		return logarchive.Link{}, err
 	}
@@ -239,14 +263,14 @@ func (l *logShipper) resumePoint(
 	}
 	line = &usable
 
-	tail, hasTail, err := line.Tail(ctx, l.to, keys)
+	tail, hasTail, err := line.Tail(ctx, l.destination, keys)
 	if err != nil {
 		return tail, err
 	}
 
 	// Never extend a chain that was written from a different log, such as that of a copy of this
 	// cluster.
-	newest, err := line.Newest(ctx, l.to, keys)
+	newest, err := line.Newest(ctx, l.destination, keys)
 	if err != nil {
 		return tail, err
 	}
@@ -260,7 +284,7 @@ func (l *logShipper) resumePoint(
 	// gap, but only if the members still have the entries after it. A minimal read finds out: it
 	// fails with FailedPrecondition if they are gone.
 	if hasTail {
-		_, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
+		_, err := l.archiveAPI.ReadLog(ctx, &rowlockv1.ReadLogRequest{
 			AfterIndex: tail.Index,
 			AfterTerm:  tail.Term,
 			ClusterId:  l.result.ClusterID,
@@ -273,13 +297,14 @@ func (l *logShipper) resumePoint(
 	}
 
 	// Otherwise resume after the newest full backup, or after the archives that follow it.
-	end, err := line.End(ctx, l.to, keys)
+	end, err := line.End(ctx, l.destination, keys)
 	unreadable := errors.Is(err, bucket.ErrUnreadable)
-	if logarchive.Unusable(err) && !unreadable && len(line.Fulls) > 1 {
+	hasOlderFull := len(line.Fulls) > 1
+	if logarchive.Unusable(err) && !unreadable && hasOlderFull {
 		// The newest full backup is damaged or not properly signed, so start over without it.
 		warnOfSkipped(l.p.Stderr, err)
 		line.Fulls = line.Fulls[:len(line.Fulls)-1]
-		return l.resumePoint(ctx, line, keys)
+		return l.findResumePoint(ctx, line, keys)
 	}
 	if unreadable {
 		// The backup cannot be read at the moment, but may become readable again. Archive the entries
@@ -298,7 +323,7 @@ func (l *logShipper) checkSameHistory(ctx context.Context, manifest archive.Mani
 		return nil
 	}
 
-	same, err := logarchive.Log(l.read).Has(ctx, manifest)
+	same, err := logarchive.Log(l.readEntries).Has(ctx, manifest)
 	switch {
 	case status.Code(err) == codes.FailedPrecondition, errors.Is(err, logarchive.ErrGap):
 		return nil // If the missing entries are needed, a later read reports the error.
@@ -310,18 +335,18 @@ func (l *logShipper) checkSameHistory(ctx context.Context, manifest archive.Mani
 		"%s belongs to a different history of cluster %s, so nothing is written to %s. "+
 			"If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); "+
 			"otherwise use an empty destination",
-		manifest.Name(), l.result.ClusterID, l.to)
+		manifest.Name(), l.result.ClusterID, l.destination)
 }
 
-// read implements logarchive.Log. It fetches the entries after end from the cluster, and passes
-// each to take. It stops after the response that brings their total size to bytes, or that reaches
+// readEntries implements logarchive.Log. It fetches the entries after end from the cluster, and passes
+// each to take. It stops after the response that uses up bytesLeft, or that reaches
 // the applied index reported in the first response.
-func (l *logShipper) read(
-	ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error,
+func (l *logShipper) readEntries(
+	ctx context.Context, end logarchive.Link, bytesLeft int, take func(logarchive.Entry) error,
 ) error {
 	l.appliedIndex = 0
-	for bytes > 0 {
-		resp, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
+	for bytesLeft > 0 {
+		resp, err := l.archiveAPI.ReadLog(ctx, &rowlockv1.ReadLogRequest{
 			AfterIndex: end.Index,
 			AfterTerm:  end.Term,
 			ClusterId:  l.result.ClusterID,
@@ -344,7 +369,7 @@ func (l *logShipper) read(
 				return err
 			}
 			end.Index, end.Term = entry.GetIndex(), entry.GetTerm()
-			bytes -= len(entry.GetData())
+			bytesLeft -= len(entry.GetData())
 		}
 
 		if len(resp.GetEntries()) == 0 || end.Index >= l.appliedIndex {
@@ -354,9 +379,12 @@ func (l *logShipper) read(
 	return nil
 }
 
-// ship writes one archive with as many entries after end as fit, and returns the new end of the chain.
-func (l *logShipper) ship(ctx context.Context, end logarchive.Link) (logarchive.Link, error) {
-	shipper := logarchive.Shipper{To: l.to, Options: l.options, Log: l.read}
+// writeArchive writes one archive with as many entries after end as fit, and returns the new end of
+// the chain.
+func (l *logShipper) writeArchive(
+	ctx context.Context, end logarchive.Link,
+) (logarchive.Link, error) {
+	shipper := logarchive.Shipper{To: l.destination, Options: l.options, Log: l.readEntries}
 	batch, err := shipper.Collect(ctx, end)
 	if err != nil || batch.Entries() == 0 {
 		return end, err

@@ -59,7 +59,7 @@ whether the task exists.`,
 	flags.add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		relay, err := flags.relay(p)
+		relay, err := flags.newRelay(p)
 		if err != nil {
 			return err
 		}
@@ -83,36 +83,36 @@ whether the task exists.`,
 
 // relayFlags are the flags of 'rowlock outbox'.
 type relayFlags struct {
-	dsn         string
-	table       string
-	poll        time.Duration
-	timeout     time.Duration
-	metricsAddr string
-	once        bool
+	dsn          string
+	table        string
+	pollInterval time.Duration
+	dbTimeout    time.Duration
+	metricsAddr  string
+	once         bool
 }
 
 func (f *relayFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.dsn, "dsn", "",
 		"PostgreSQL URL or key=value string (default: PG* environment variables)")
 	flags.StringVar(&f.table, "table", string(library.Default), "outbox table name")
-	flags.DurationVar(&f.poll, "poll", time.Second, "polling interval")
-	flags.DurationVar(&f.timeout, "db-timeout", 30*time.Second,
+	flags.DurationVar(&f.pollInterval, "poll", time.Second, "polling interval")
+	flags.DurationVar(&f.dbTimeout, "db-timeout", 30*time.Second,
 		"timeout of a database statement, and of the row locks of a stalled relay")
 	flags.StringVar(&f.metricsAddr, "metrics-addr", "",
 		"listen address for /metrics, such as 127.0.0.1:7304 (default: disabled)")
 	flags.BoolVar(&f.once, "once", false, "exit when the table is empty")
 }
 
-// relay validates the flags, and returns the relay that they describe. The caller must set the
+// newRelay validates the flags, and returns the relay that they describe. The caller must set the
 // relay's Tasks field once it has connected to the servers.
-func (f *relayFlags) relay(p *cli.Program) (*outbox.Relay, error) {
-	if f.poll <= 0 {
-		return nil, cli.Usagef("--poll %s: want more than 0", f.poll)
+func (f *relayFlags) newRelay(p *cli.Program) (*outbox.Relay, error) {
+	if f.pollInterval <= 0 {
+		return nil, cli.Usagef("--poll %s: want more than 0", f.pollInterval)
 	}
-	if f.timeout < time.Second || f.timeout > 24*time.Hour {
-		return nil, cli.Usagef("--db-timeout %s: want 1s to 24h", f.timeout)
+	if f.dbTimeout < time.Second || f.dbTimeout > 24*time.Hour {
+		return nil, cli.Usagef("--db-timeout %s: want 1s to 24h", f.dbTimeout)
 	}
-	if !isPostgres(f.dsn) {
+	if !isPostgresDSN(f.dsn) {
 		return nil, cli.Usagef(
 			"--dsn: this command supports only PostgreSQL: want a postgres:// URL or a key=value string; " +
 				"for SQLite, run the Go package client/outbox/relay in your program")
@@ -137,8 +137,8 @@ func (f *relayFlags) relay(p *cli.Program) (*outbox.Relay, error) {
 		DB:           &database{config: config},
 		Table:        library.Table(table),
 		TableSetting: "--table SCHEMA.TABLE, or with schema= in --dsn",
-		PollInterval: f.poll,
-		Timeout:      f.timeout,
+		PollInterval: f.pollInterval,
+		Timeout:      f.dbTimeout,
 		TimeoutName:  "--db-timeout",
 		Log:          slog.New(slog.NewTextHandler(p.Stderr, nil)),
 		Monitor:      outbox.NewMonitor(library.Table(table)),
@@ -157,10 +157,11 @@ func relayOnce(ctx context.Context, relay *outbox.Relay, out *cli.Output) error 
 	})
 }
 
-// isPostgres reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
-func isPostgres(dsn string) bool {
+// isPostgresDSN reports whether dsn is empty, or starts like a PostgreSQL URL or a key=value string.
+func isPostgresDSN(dsn string) bool {
 	start, _, _ := strings.Cut(strings.TrimSpace(dsn), ":")
-	scheme, _, _ := strings.Cut(start, "+") // SQLAlchemy's URLs name a driver, as in postgresql+psycopg://
+	// SQLAlchemy's URLs name a driver after the scheme, as in postgresql+psycopg://.
+	scheme, _, _ := strings.Cut(start, "+")
 	isURL := scheme == "postgres" || scheme == "postgresql"
 	return start == "" || isURL || strings.Contains(start, "=")
 }

@@ -25,31 +25,31 @@ import (
 // targetUsage ends the usage line of a command with targetFlags.
 const targetUsage = " QUEUE (--fair-key KEY | --kind KIND | --whole-queue)"
 
-// single is a string flag that cannot be repeated with a different value. An ordinary flag keeps
+// onceFlag is a string flag that cannot be repeated with a different value. An ordinary flag keeps
 // only its last value, so "--fair-key a --fair-key b" would silently leave the key a unchanged.
-type single string
+type onceFlag string
 
-func (s *single) String() string { return string(*s) }
-func (*single) Type() string     { return "string" }
+func (s *onceFlag) String() string { return string(*s) }
+func (*onceFlag) Type() string     { return "string" }
 
-func (s *single) Set(value string) error {
+func (s *onceFlag) Set(value string) error {
 	if *s != "" && string(*s) != value {
 		return errors.New("the flag can be given only once: run the command once for each value")
 	}
-	*s = single(value)
+	*s = onceFlag(value)
 	return nil
 }
 
 // targetFlags select the tasks of a hold. There is no default, so a missing or empty key never
 // selects other tasks.
 type targetFlags struct {
-	key, kind                 single
-	noKey, noKind, wholeQueue bool
+	fairKey, kind                 onceFlag
+	noFairKey, noKind, wholeQueue bool
 }
 
 func (f *targetFlags) add(flags *pflag.FlagSet) {
-	flags.Var(&f.key, "fair-key", "the tasks with this fair key")
-	flags.BoolVar(&f.noKey, "no-fair-key", false, "the tasks without a fair key")
+	flags.Var(&f.fairKey, "fair-key", "the tasks with this fair key")
+	flags.BoolVar(&f.noFairKey, "no-fair-key", false, "the tasks without a fair key")
 	flags.Var(&f.kind, "kind", "the tasks of this kind")
 	flags.BoolVar(&f.noKind, "no-kind", false, "the tasks without a kind")
 	flags.BoolVar(&f.wholeQueue, "whole-queue", false, "all tasks of the queue")
@@ -64,8 +64,8 @@ func (f *targetFlags) target(flags *pflag.FlagSet) (*rowlockv1.HoldTarget, error
 
 	var target rowlockv1.HoldTarget
 	switch {
-	case f.key != "" || f.noKey:
-		target.Target = &rowlockv1.HoldTarget_FairKey{FairKey: string(f.key)}
+	case f.fairKey != "" || f.noFairKey:
+		target.Target = &rowlockv1.HoldTarget_FairKey{FairKey: string(f.fairKey)}
 	case f.kind != "" || f.noKind:
 		target.Target = &rowlockv1.HoldTarget_Kind{Kind: string(f.kind)}
 	case f.wholeQueue:
@@ -95,7 +95,8 @@ an earlier hold on the same tasks.`,
 	out := p.OutputFlag(cmd)
 	var selected targetFlags
 	selected.add(cmd.Flags())
-	length := cmd.Flags().Duration("for", 0, "how long the hold lasts (default: until it is lifted)")
+	length := cmd.Flags().Duration("for", 0,
+		"how long the hold lasts (default: until it is lifted)")
 	reason := cmd.Flags().Lookup("reason") // registered by ClientFlags
 	reason.Usage = "reason to show with the hold and to record in the audit log, up to 256 bytes"
 
@@ -267,8 +268,8 @@ func hasOpenBreaker(
 	})
 }
 
-// shownKeyHolds is the number of held keys that are shown with a queue.
-const shownKeyHolds = 10
+// maxShownKeyHolds is the number of held keys that are shown with a queue.
+const maxShownKeyHolds = 10
 
 // addHolds fetches a queue's holds, and adds them to the queue's output form.
 func addHolds(ctx context.Context, c *cli.Connection, queue *render.Queue, stale bool) error {
@@ -279,7 +280,7 @@ func addHolds(ctx context.Context, c *cli.Connection, queue *render.Queue, stale
 	resp, err := c.QueueAPI.ListKeys(ctx, &rowlockv1.ListKeysRequest{
 		Name:  queue.Name,
 		Only:  onlyHeld,
-		Limit: shownKeyHolds,
+		Limit: maxShownKeyHolds,
 		Stale: stale,
 	})
 

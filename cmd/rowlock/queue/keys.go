@@ -48,7 +48,7 @@ missing. To list a key's tasks that wait for a time, run:
 	held := cmd.Flags().Bool(onlyHeld, false, "list only the keys that have a hold, by name")
 	limited := cmd.Flags().Bool(onlyLimited, false, "list only the keys that have their own limits, by name")
 	breaker := cmd.Flags().Bool(onlyBreaker, false, "list only the keys that have an open circuit breaker, by name")
-	var key single
+	var key onceFlag
 	cmd.Flags().Var(&key, "fair-key", "show only this key")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.AtMostOne(cmd.Flags(), onlyHeld, onlyLimited, onlyBreaker, "fair-key"); err != nil {
@@ -177,7 +177,7 @@ limits of the whole queue still apply. Only the specified limits change, and the
 
 // keyLimitFlags are the flags of 'queue limit'.
 type keyLimitFlags struct {
-	key              single
+	key              onceFlag
 	maxRunning, rate string
 	burst            uint32
 }

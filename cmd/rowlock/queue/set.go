@@ -207,7 +207,8 @@ func (s *setFlags) setDurations() error {
 // --backoff-maximum would otherwise reset the initial delay and the multiplier. --retry-delays
 // overrides those three values, so it needs no completion.
 func completeBackoff(
-	ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest,
+	ctx context.Context, c *cli.Connection,
+	flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest,
 ) error {
 	backoff := request.GetSettings().GetBackoff()
 	if backoff == nil || flags.Changed("retry-delays") {

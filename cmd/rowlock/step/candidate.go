@@ -19,7 +19,7 @@ import (
 const envCandidate = "ROWLOCK_STEP_CANDIDATE"
 
 func candidateCommand(p *cli.Program) *cobra.Command {
-	cmd := stepCommand(p, stepsocket.Candidate, "the task's")
+	cmd := programStepCommand(p, stepsocket.Candidate, "the task's")
 	cmd.Short = "Define a step for 'step first' or 'step all', without running it"
 	cmd.Long = `Define a step for 'step first' or 'step all', without running it.
 

@@ -96,7 +96,7 @@ const (
 )
 
 func execCommand(p *cli.Program) *cobra.Command {
-	cmd := stepCommand(p, stepsocket.Exec, "the task's")
+	cmd := programStepCommand(p, stepsocket.Exec, "the task's")
 	cmd.Short = "Run a command until it succeeds, and print its recorded output"
 	cmd.Long = `Run a command until it succeeds, and print its recorded output.
 
@@ -114,7 +114,7 @@ discarded.`
 }
 
 func runCommand(p *cli.Program) *cobra.Command {
-	cmd := stepCommand(p, stepsocket.Run, "retry with the task")
+	cmd := programStepCommand(p, stepsocket.Run, "retry with the task")
 	cmd.Short = "Like 'step exec', but show the script every failure (deprecated)"
 	cmd.Long = `Like 'step exec', but show the script every failure. It is deprecated.
 
@@ -125,9 +125,9 @@ attempts get the same exit code. With --max-attempts, the script sees only the f
 	return cmd
 }
 
-// stepCommand returns a command that runs a program as a step. defaultAttempts describes the
+// programStepCommand returns a command that runs a program as a step. defaultAttempts describes the
 // default of --max-attempts in the help.
-func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobra.Command {
+func programStepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobra.Command {
 	cmd := &cobra.Command{Use: string(op) + " NAME -- COMMAND [ARG…]"}
 	attempts := cmd.Flags().Uint32("max-attempts", 0,
 		"attempts before the step's failure is final (default: "+defaultAttempts+")")
@@ -139,11 +139,12 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 	backoff.Add(cmd.Flags())
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+		hasNameAndCommand := cmd.ArgsLenAtDash() == 1 && len(args) >= 2
+		if !hasNameAndCommand {
 			return cli.Usagef("want 'rowlock step %s'", cmd.Use)
 		}
 		needsAttempts := op == stepsocket.Run
-		retries, err := retriesOf(cmd.Flags(), int(*attempts), needsAttempts, &backoff)
+		retries, err := parseRetries(cmd.Flags(), int(*attempts), needsAttempts, &backoff)
 		if err != nil {
 			return err
 		}
@@ -158,7 +159,8 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 
 		// Only 'step exec' has --final. For 'step run', the lookup fails and leaves Final empty.
 		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag)
-		if slices.ContainsFunc(req.Final, func(code int) bool { return code < 1 || code > 255 }) {
+		outOfRange := func(code int) bool { return code < 1 || code > 255 }
+		if slices.ContainsFunc(req.Final, outOfRange) {
 			return cli.Usagef("--final takes exit codes from 1 to 255")
 		}
 		return call(cmd, p, req, args[1:]...)
@@ -166,21 +168,21 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 	return cmd
 }
 
-// retriesOf returns the step's own retry policy, or nil if neither --max-attempts nor a backoff
+// parseRetries returns the step's own retry policy, or nil if neither --max-attempts nor a backoff
 // flag is set. attempts is the value of --max-attempts. If needsAttempts is set, as for 'step run',
 // the backoff flags are rejected without --max-attempts.
-func retriesOf(
+func parseRetries(
 	flags *pflag.FlagSet, attempts int, needsAttempts bool, backoff *cli.BackoffFlags,
 ) (*stepsocket.Retries, error) {
 	policy, err := backoff.Value(flags)
 	if err != nil {
 		return nil, err
 	}
-	limited := flags.Changed("max-attempts")
-	if policy == nil && !limited {
+	attemptsGiven := flags.Changed("max-attempts")
+	if policy == nil && !attemptsGiven {
 		return nil, nil
 	}
-	if attempts < 1 && (limited || needsAttempts) {
+	if attempts < 1 && (attemptsGiven || needsAttempts) {
 		return nil, cli.Usagef("retries require --max-attempts of at least 1")
 	}
 
