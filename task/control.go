@@ -6,7 +6,7 @@ package task
 // not bound their memory.
 //
 // This file estimates that memory, called their footprint. Before the leader proposes a command
-// that creates controls, it checks the growth against the queue's quotas (needWalk.controls) and
+// that creates controls, it checks the growth against the queue's quotas (needWalk.chargeControl) and
 // against a limit for the whole cluster (AdmitsControls).
 //
 // Circuit breakers (breaker.go) count as controls too. Failures create them, so they are never
