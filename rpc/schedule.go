@@ -68,8 +68,8 @@ func (s *scheduleService) PutSchedule(
 	// A template is the task that a tick enqueues. If it debounces, it replaces the payload of an
 	// existing task, whose failure handler may be in a queue that this caller may not use. A tick has
 	// no caller to authorize, so the templates of a restricted caller get NewTask.Scoped here. With
-	// that flag, a tick leaves the existing task unchanged if the template does not name its
-	// handler's queue.
+	// that flag, a tick leaves the existing task unchanged if the template does not name the
+	// queue of that task's failure handler.
 	permit.From(ctx).ScopeTemplates(level, templatesOf(&cmd.Template, cmd.Group))
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 

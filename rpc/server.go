@@ -78,7 +78,7 @@ type Server struct {
 
 	apiListener, httpListener net.Listener
 	apiConns, httpConns       *boundedListener   // limit the connections of the two listeners
-	gatewayListener           *bufconn.Listener  // connects the gateway to grpc
+	gatewayListener           *bufconn.Listener  // connects the gateway to the gRPC server
 	dialListener              inprocess.Listener // accepts the connections of Dial
 }
 

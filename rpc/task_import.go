@@ -102,7 +102,7 @@ func (s *taskService) advanceCounters(ctx context.Context, cmd *task.AdvanceCoun
 //
 // Invariant: results[i] is the result of tasks[i], and both are in the order of the request.
 type importCall struct {
-	requestID string // the request ID, or empty
+	requestID string // empty if the request has none
 	replace   bool   // whether on_conflict is replace
 	dryRun    bool
 	now       task.Time // when the request was validated

@@ -59,7 +59,7 @@ type Keeper struct {
 
 	schedules        Schedules         // may be nil
 	scheduleProblems []ScheduleProblem // as of the current Look
-	problemsReadAt   task.Time         // the state time before problems was read
+	problemsReadAt   task.Time         // the state time before scheduleProblems was read
 	// acknowledged has the names of the schedules whose problems an operator has acknowledged.
 	acknowledged map[string]bool
 

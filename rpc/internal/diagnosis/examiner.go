@@ -61,7 +61,7 @@ type Examiner struct {
 	now task.Time
 
 	sessions        []task.Session          // read on first use
-	noWorkerReasons map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
+	noWorkerReasons map[workKind]*pb.Reason // cached for tasks that require no labels
 }
 
 // workKind is what a worker must accept in order to take a task, apart from its labels.

@@ -38,7 +38,10 @@ import (
 // every element, and writeClosing removes the last one. For example, a list of two numbers grows
 // like this:
 //
-//	[    [1,    [1,2,    [1,2]
+//	[
+//	[1,
+//	[1,2,
+//	[1,2]
 
 // encoder accumulates the JSON text of one response. An error does not stop it.
 type encoder struct {

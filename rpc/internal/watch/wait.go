@@ -26,7 +26,7 @@ import (
 const (
 	// defaultWait and maxWaitSeconds are the default and maximum timeouts of WaitTask.
 	defaultWait    = 30 * time.Second
-	maxWaitSeconds = 60 // seconds
+	maxWaitSeconds = 60
 )
 
 // WaitTask returns when the task has ended, has left the given state or has saved the given
