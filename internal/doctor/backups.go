@@ -100,7 +100,8 @@ func (d *Doctor) noBackups() {
 }
 
 func (d *Doctor) backupAge(known bool, last float64) {
-	// Only the leader's metrics describe the backups. Without a leader, work has reported them as unknown.
+	// Only the leader's metrics describe the backups. Without a leader, checkWorkload has
+	// reported them as unknown.
 	if !slices.ContainsFunc(d.members, func(m *member) bool { return m.status.GetRole() == "leader" && m.metrics != nil }) {
 		return
 	}

@@ -35,8 +35,8 @@ const (
 	// firstNodeID names the member in a new directory.
 	firstNodeID        = "n1"
 	defaultMemoryLimit = 256 << 20
-	// eventBufferSize is the number of task transitions that are buffered for watchers. They take 3
-	// MiB.
+	// eventBufferSize is the number of task transitions that are buffered for watchers. They take
+	// 3 MiB.
 	eventBufferSize = 1 << 16
 	day             = 24 * time.Hour
 )

@@ -338,9 +338,9 @@ func (l *logShipper) checkSameHistory(ctx context.Context, manifest archive.Mani
 		manifest.Name(), l.result.ClusterID, l.destination)
 }
 
-// readEntries implements logarchive.Log. It fetches the entries after end from the cluster, and passes
-// each to take. It stops after the response that uses up bytesLeft, or that reaches
-// the applied index reported in the first response.
+// readEntries implements logarchive.Log. It fetches the entries after end from the cluster, and
+// passes each to take. It stops after the response that uses up bytesLeft, or that reaches the
+// applied index reported in the first response.
 func (l *logShipper) readEntries(
 	ctx context.Context, end logarchive.Link, bytesLeft int, take func(logarchive.Entry) error,
 ) error {

@@ -151,7 +151,7 @@ type scheduleFlags struct {
 
 	// What each tick enqueues.
 	task         cli.TaskFlags
-	taskFlagSet  *pflag.FlagSet // the flags that the field above has registered
+	taskFlagSet  *pflag.FlagSet // the flags that task registers, which describe a single task
 	workflowFile string
 }
 

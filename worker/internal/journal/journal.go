@@ -21,13 +21,15 @@ import (
 // Each call of a step, wait or checkpoint is an operation in a scope, which it finds in its
 // context. The handler has the root scope, and each concurrent branch has one below it. An
 // operation starts with enter or enterLive and ends with leave. None can start once its scope or an
-// ancestor is suspended, or the attempt has ended. A handler that calls Parallel with two branches,
-// one of which is running a step, has these scopes:
+// ancestor is suspended, or the attempt has ended. A handler that calls Parallel with two branches
+// has these scopes:
 //
 //	root (the handler)
 //	  +- branch 1
 //	  +- branch 2
-//	the step's function, whose scope has no parent and refuses all operations
+//
+// The function of a running step has a scope of its own, which has no parent and refuses all
+// operations.
 //
 // The package uses these terms:
 //   - A slot holds what the attempt knows about one name, including its entry (slot.go).
