@@ -22,7 +22,7 @@ import (
 //  4. Frozen, which needs no lock, keeps the last version of each record with lastVersions.
 //
 // The recorded responses to requests (requestLog) skip the first step. They are added in sequence,
-// so requestLog.saved is enough to find the new ones.
+// so requestLog.firstUnsaved is enough to find the new ones.
 
 // recordKey identifies a record of the state file. recordKind.keyed says whether its kind uses id
 // or key.

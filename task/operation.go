@@ -15,7 +15,7 @@ import (
 // A bulk retry can begin with canary stages. Such a stage retries a few tasks, the canary tasks,
 // and the operation then waits to see how many of them fail again. To detect a new failure, the
 // operation stores each canary task's setbacks at the time of the retry: the sum of its failures
-// and worker deaths. Such an operation passes through three stages:
+// and worker deaths. The operation has up to three stages, and is done as soon as its scan ends:
 //
 //	stageOne:      retry one task, and wait     --too many fail again--> OperationStopped
 //	stagePercent:  retry one percent, and wait  --too many fail again--> OperationStopped
