@@ -90,7 +90,7 @@ class Keyring:
 
     def encode(self, subject: str, data: bytes) -> bytes:
         """Encrypt with the first key."""
-        keys = self._current_keys()
+        keys = self._fresh()
         if not keys:
             return data
 
@@ -110,7 +110,7 @@ class Keyring:
         ciphertext = data[_CIPHERTEXT_START:]
 
         key_id = header[-_KEY_ID_SIZE:]
-        secret = self._current_keys().get(key_id)
+        secret = self._fresh().get(key_id)
         if secret is None:
             raise MissingKeyError(key_id.hex())
 
@@ -121,7 +121,7 @@ class Keyring:
         except Exception:
             raise Permanent("decryption failed: the data was changed, or belongs to another task or kind") from None
 
-    def _current_keys(self) -> dict[bytes, bytes]:
+    def _fresh(self) -> dict[bytes, bytes]:
         """Return the keys, after checking the file for changes if that is due."""
         with self._lock:
             if self.path and time.monotonic() - self._checked_at > _RELOAD_INTERVAL:
