@@ -235,8 +235,9 @@ func TestManualIsServedAsMarkdown(t *testing.T) {
 		"README.md":      "# Overview\n",
 		"docs/README.md": "# Contents\n\n## Q & A\n\n[a page](page.md)\n\n## Internals\n\n[design](design.md)\n",
 		"docs/page.md":   "# The `run` page\n\nIt has [code](../main.go#L1)\nand [a link](design.md). This is the rest.\n",
-		"docs/design.md": "# Design\n\n## Parts\n",
-		"main.go":        "package main\n",
+		"docs/design.md": "# Design\n\n<!-- setup:\nrm a\n\nrm b\n-->\n\n## Parts\n\nOne\n<!-- exit: 1 -->\n<!-- check: true -->\nTwo\n\n" +
+			"```html\n<!-- an example -->\n```\n",
+		"main.go": "package main\n",
 	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, output)
@@ -246,6 +247,7 @@ func TestManualIsServedAsMarkdown(t *testing.T) {
 	for file, want := range map[string]string{
 		"README.md":      "# Overview\n",
 		"docs/page.md":   "It has [code](" + repository + "main.go#L1)\nand [a link](design.md).",
+		"docs/design.md": "# Design\n\n## Parts\n\nOne\n\nTwo\n\n```html\n<!-- an example -->\n```\n",
 		"docs/page.html": `<link rel="alternate" type="text/markdown" href="/docs/page.md">`,
 		"llms.txt": "\n\n## Q & A\n\n- [The `run` page](/docs/page.md): It has code and a link.\n\n" +
 			"## Optional\n\n- [Design](/docs/design.md)\n",

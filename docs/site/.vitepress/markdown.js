@@ -16,6 +16,24 @@ const landingPage = "docs/site/home.md";
 /** The group of the navigation that llms.txt lists under "Optional", which a reader may skip. */
 const optionalGroup = "Internals";
 
+/**
+ * Returns a page's source without its comments. They are directives for the manual's tests, such as a
+ * command that kills a member, which a reader must not take for steps of a procedure.
+ */
+function withoutComments(source) {
+  const isComment = ({ type, content }) => type === "html_block" && /^\s*<!--.*-->\s*$/s.test(content);
+  const lines = source.split("\n");
+
+  for (const { map } of md.parse(source, {}).filter(isComment).reverse()) {
+    // One blank line replaces the comment and those around it, so that its neighbors stay separate blocks.
+    let [start, end] = map;
+    while (lines[start - 1] === "") start--;
+    while (lines[end] === "") end++;
+    lines.splice(start, end - start, "");
+  }
+  return lines.join("\n").trimStart();
+}
+
 /** Returns a page's source, in which links to files that the site lacks lead to the repository. */
 function withRepositoryLinks(page, source) {
   const tokens = md.parse(source, {}).flatMap(({ children }) => children ?? []);
@@ -80,7 +98,7 @@ export function writeMarkdown({ srcDir, outDir, pages, site }) {
   for (const [page, source] of sources) {
     const path = join(outDir, page);
     mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, withRepositoryLinks(page, source));
+    writeFileSync(path, withRepositoryLinks(page, withoutComments(source)));
   }
   writeFileSync(join(outDir, "llms.txt"), index(site, sources));
 }
