@@ -90,7 +90,7 @@ func firedAlerts(length time.Duration, want []string) object {
 
 var timestamp = regexp.MustCompile(`\b1[78]\d{8}`)
 
-// inputSeries converts series to promtool's input, in the namespace rowlock.
+// inputSeries converts series to promtool's input. Those without a namespace get the namespace rowlock.
 func inputSeries(text string) (input []object) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		series, values, _ := strings.Cut(strings.TrimSpace(line), "} ")
@@ -100,7 +100,10 @@ func inputSeries(text string) (input []object) {
 				return strconv.Itoa(seconds - start)
 			})
 		}
-		input = append(input, object{"series": series + `, namespace="rowlock"}`, "values": values})
+		if !strings.Contains(series, `namespace="`) {
+			series += `, namespace="rowlock"`
+		}
+		input = append(input, object{"series": series + "}", "values": values})
 	}
 	return input
 }
