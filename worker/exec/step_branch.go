@@ -70,10 +70,19 @@ func (j *jobs) enter(pid int) *command {
 	return j.commands[pid]
 }
 
-func (j *jobs) snapshot() (all processes, commands []int) {
-	j.mu.Lock()
-	leader, commands := j.leader, slices.Collect(maps.Keys(j.commands))
-	j.mu.Unlock()
+// snapshot returns the script's processes, and the step commands that cannot continue by themselves,
+// including c. Another active command is not among them even while the journal has no operation for
+// it: it is about to begin one, or to get its response.
+func (c *command) snapshot() (all processes, blocked []int) {
+	c.mu.Lock()
+	leader, commands := c.leader, slices.Collect(maps.Keys(c.commands))
+	for pid, other := range c.commands {
+		if pid == c.pid || other.state != active || slices.Contains(c.candidates, pid) {
+			blocked = append(blocked, pid)
+		}
+	}
+	c.mu.Unlock()
+
 	all = groupProcesses(leader)
 	for _, pid := range commands { // timeout(1) and job control start new groups
 		for all != nil && all[pid] == nil && pid > 1 && pid != os.Getpid() {
@@ -84,7 +93,7 @@ func (j *jobs) snapshot() (all processes, commands []int) {
 			all[pid], pid = p, p.parent
 		}
 	}
-	return all, commands
+	return all, blocked
 }
 
 // command is one 'rowlock step' process.
@@ -122,11 +131,11 @@ func (c *command) patience() time.Duration {
 	return 0
 }
 
-// working reports whether the script has a process that is not waiting for a step command, as its ancestor or through a pipe.
-func (j *jobs) working() bool {
-	all, commands := j.snapshot()
+// working reports whether the script has a process that is not waiting for a blocked step command, as its ancestor or through a pipe.
+func (c *command) working() bool {
+	all, blocked := c.snapshot()
 	var idle []*process
-	for _, pid := range commands {
+	for _, pid := range blocked {
 		line := all.ancestry(pid)
 		if len(line) > 0 && slices.ContainsFunc(line[1:], func(p *process) bool { return p.running }) {
 			return true
@@ -142,9 +151,9 @@ func (j *jobs) working() bool {
 			}
 		}
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return len(all) > 0 || exitFailed(j.leader) // a suspension must not overtake the error of a script that has just exited
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(all) > 0 || exitFailed(c.leader) // a suspension must not overtake the error of a script that has just exited
 }
 
 func piped(from, to *process) bool {

@@ -2,6 +2,7 @@ package exec
 
 import (
 	"bufio"
+	"fmt"
 	"os/exec"
 	"syscall"
 	"testing"
@@ -41,4 +42,40 @@ func TestSignalWaitsForTheProgram(t *testing.T) {
 	if got, want := shell.ProcessState.ExitCode(), 128+int(syscall.SIGTERM); got != want {
 		t.Errorf("got exit code %d, want %d", got, want)
 	}
+}
+
+// TestCommandOutsideItsOperationDelaysTheSuspension covers a step command that has connected but
+// whose operation has not begun, or has ended but has no response yet. Its job must get to continue.
+func TestCommandOutsideItsOperationDelaysTheSuspension(t *testing.T) {
+	t.Parallel()
+	shell := exec.CommandContext(t.Context(), "sh", "-c",
+		"for job in 1 2; do sleep 600 >/dev/null & echo $!; done; wait")
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	stdout, err := shell.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := shell.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer shell.Wait()
+	defer syscall.Kill(-shell.Process.Pid, syscall.SIGKILL)
+	var waiterPID, siblingPID int
+	if _, err := fmt.Fscan(stdout, &waiterPID, &siblingPID); err != nil {
+		t.Fatal(err)
+	}
+
+	script := &jobs{leader: shell.Process.Pid}
+	waiter := script.enter(waiterPID)
+	sibling := script.enter(siblingPID)
+	sibling.set(waiting)
+	eventually.True(t, "two waits suspend at once", func() bool { return waiter.patience() == 0 })
+
+	sibling.set(active)
+	if got := waiter.patience(); got != jobGrace {
+		t.Errorf("got the patience %v beside an active command, want %v", got, jobGrace)
+	}
+
+	sibling.markCandidate()
+	eventually.True(t, "a candidate that awaits its race is idle", func() bool { return waiter.patience() == 0 })
 }
