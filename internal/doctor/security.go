@@ -62,7 +62,11 @@ func (d *Doctor) probeMembers(ctx context.Context) []string {
 
 // probeOtherMembers probes the members that the leader lists and that are not in d.Addrs, and returns their API addresses.
 func (d *Doctor) probeOtherMembers(ctx context.Context) (addrs []string) {
-	const fix = "retry with an admin token, or list all members in --addr"
+	fix := "list all members in --addr"
+	if d.wasDenied() {
+		fix = "retry with an admin token, or " + fix
+	}
+
 	led := d.memberWithLeader()
 	if led == nil {
 		d.add(Unknown, "settings", "members", fix, "cannot discover the other members: no member has reported a leader")

@@ -121,12 +121,20 @@ func (d *Doctor) compareSettings() {
 		}
 	}
 	if len(missing) > 0 {
-		d.add(Unknown, "settings", "members", "retry with an admin token while all members respond",
-			"cannot compare the settings of %s", strings.Join(missing, ", "))
+		fix := "retry while all members respond and run this version"
+		if d.wasDenied() {
+			fix = "retry with an admin token while all members respond"
+		}
+		d.add(Unknown, "settings", "members", fix, "cannot compare the settings of %s", strings.Join(missing, ", "))
 	}
 	if len(d.Findings) == before {
 		d.good("settings", "members", "they agree on whether to use tokens, client certificates, backups and archiving")
 	}
+}
+
+// wasDenied reports whether a member rejected the doctor's token, or refused to show its settings with it.
+func (d *Doctor) wasDenied() bool {
+	return len(d.tokenRefusedAt) > 0 || slices.Contains(slices.Collect(maps.Values(d.settings)), settingsDenied())
 }
 
 // memberIDs returns the sorted node IDs of the members that any responding member knows.

@@ -1,0 +1,44 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestComparisonAsksForATokenOnlyAfterARefusal(t *testing.T) {
+	status := &rowlockv1.GetStatusResponse{NodeId: "n1", Members: []*rowlockv1.Member{{Id: "n1"}, {Id: "n2"}}}
+	for _, c := range []struct {
+		name      string
+		prepare   func(*Doctor)
+		wantToken bool
+	}{
+		{"n2 is down", func(*Doctor) {}, false},
+		{"n2 is older", func(d *Doctor) { d.settings["n2:7300"] = memberSettings{why: "it runs an older version"} }, false},
+		{"n2 requires an admin", func(d *Doctor) { d.settings["n2:7300"] = settingsDenied() }, true},
+		{"n2 rejects the token", func(d *Doctor) { d.tokenRefusedAt = []string{"n2:7300"} }, true},
+	} {
+		d := newDoctor()
+		d.members = []*member{{addr: "n1:7300", status: status}}
+		d.settings = map[string]memberSettings{"n1:7300": {own: &rowlockv1.GetSecurityResponse{Member: "n1"}}}
+		c.prepare(d)
+
+		d.compareSettings()
+		if f := d.only(t); f.Grade != Unknown || strings.Contains(f.Mend, "token") != c.wantToken {
+			t.Errorf("%s: got %+v, want unknown settings; advice to use a token: %t", c.name, f, c.wantToken)
+		}
+	}
+}
+
+func TestDiscoveryAsksForATokenOnlyAfterARefusal(t *testing.T) {
+	for _, refused := range [][]string{nil, {"n1:7300"}} {
+		d := newDoctor()
+		d.tokenRefusedAt = refused
+
+		d.probeOtherMembers(t.Context())
+		if f := d.only(t); strings.Contains(f.Mend, "token") != (refused != nil) {
+			t.Errorf("refused at %v: got %+v", refused, f)
+		}
+	}
+}
