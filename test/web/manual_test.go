@@ -250,7 +250,7 @@ func TestManualIsServedAsMarkdown(t *testing.T) {
 		"docs/design.md": "# Design\n\n## Parts\n\nOne\n\nTwo\n\n```html\n<!-- an example -->\n```\n",
 		"docs/page.html": `<link rel="alternate" type="text/markdown" href="/docs/page.md">`,
 		"llms.txt": "\n\n## Q & A\n\n- [The `run` page](/docs/page.md): It has code and a link.\n\n" +
-			"## Optional\n\n- [Design](/docs/design.md)\n",
+			"## Optional\n\n- [Design](/docs/design.md): Sections: Parts\n",
 	} {
 		got, err := os.ReadFile(filepath.Join(root, "bin", "docs", file))
 		if err != nil || !strings.Contains(string(got), want) {
@@ -275,8 +275,8 @@ func TestManualIndexHasTheNavigation(t *testing.T) {
 		if strings.HasSuffix(link, "/") {
 			page = link + "README.md"
 		}
-		if !strings.Contains(string(index), "]("+page+")") {
-			t.Errorf("llms.txt lacks %s", page)
+		if !strings.Contains(string(index), "]("+page+"): ") {
+			t.Errorf("llms.txt lacks %s or its description", page)
 		}
 		if _, err := os.Stat(filepath.Join(site, page)); err != nil {
 			t.Error(err)

@@ -58,16 +58,27 @@ function plain({ children }) {
   return parts.join("").trim();
 }
 
-/** Returns a page's line in llms.txt: its title, and the first sentence of its introduction if it has one. */
+/** Returns the first sentence of a page's introduction, or else its sections. `body` has the tokens after the title. */
+function summary(body) {
+  const [first, introduction] = body;
+  const sentence = first?.type === "paragraph_open" && plain(introduction).match(/^.*?\.(?= [A-Z`]|$)/);
+  if (sentence) return sentence[0];
+
+  const isSectionTitle = (_, i) => body[i - 1]?.type === "heading_open" && body[i - 1].tag === "h2";
+  const sections = body.filter(isSectionTitle).map(plain);
+  return sections.length > 0 ? `Sections: ${sections.join("; ")}` : "";
+}
+
+/** Returns a page's line in llms.txt: its title and its summary. */
 function entry(page, source) {
   const tokens = md.parse(source, {}).filter(({ type }) => type !== "html_block");
   const heading = tokens.findIndex(({ type }) => type === "heading_open");
-  const [, title, , afterTitle, introduction] = tokens.slice(heading);
-  const link = `- [${heading < 0 ? page : plain(title)}](/${page})`;
+  if (heading < 0) return `- [${page}](/${page})`;
 
-  if (heading < 0 || afterTitle?.type !== "paragraph_open") return link;
-  const sentence = plain(introduction).match(/^.*?\.(?= [A-Z`]|$)/);
-  return sentence ? `${link}: ${sentence[0]}` : link;
+  const [, title, , ...body] = tokens.slice(heading);
+  const link = `- [${plain(title)}](/${page})`;
+  const text = summary(body);
+  return text ? `${link}: ${text}` : link;
 }
 
 /** Returns llms.txt, with the groups and the order of the navigation. `sources` maps pages to their text. */
