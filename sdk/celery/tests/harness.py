@@ -174,7 +174,11 @@ class Site:
         return until(find, f"the state {state}")
 
     def wait_until_idle(self):
-        until(lambda: not any(int(self.queue_info()[state]) for state in ("pending", "scheduled", "running")), "an empty queue")
+        def is_idle():
+            counts = self.queue_info()  # one request, because a task can change its state between two
+            return not any(int(counts[state]) for state in ("pending", "scheduled", "running"))
+
+        until(is_idle, "an empty queue")
 
     def logs(self):
         return "".join(f"== {path.name}\n{path.read_text()[-6000:]}\n" for path in sorted(self.dir.glob("*.log")))
