@@ -10,7 +10,7 @@ import signal
 import time
 from pathlib import Path
 
-from celery import Celery, signals
+from celery import Celery, signals, states
 from celery.exceptions import Ignore, Reject
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -92,6 +92,10 @@ def create(url, directory, settings):
         pass_gate(name)
         if not self.request.retries:
             raise self.retry(countdown=countdown)
+
+        # Celery sends a retry before it stores the state RETRY, and that write can replace the result of a quick second run.
+        while self.backend.get_state(self.request.id) != states.RETRY:
+            time.sleep(0.01)
         return self.request.retries
 
     @task(bind=True, acks_late=True)
