@@ -7,10 +7,17 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { describe, it, type TestContext } from "node:test";
+import { Worker as Thread } from "node:worker_threads";
 import { type Client, sandboxed } from "@rowlock/sdk";
-import { until } from "./programs.js";
+import { startProgram, until } from "./programs.js";
 import order, { type } from "./running-steps-handler.js";
 import { Server, serverForFile } from "./server.js";
+
+const internal = (file: string) => import(new URL(`../../dist/esm/${file}.js`, import.meta.url).href);
+const { MAX_NAME } = await internal("steps/journal");
+const { CELLS } = await internal("worker/lease-board");
+const { oldestSteps } = await internal("worker/running-steps");
+const { StepBoard } = await internal("worker/step-board");
 
 const { server, client } = await serverForFile({ flags: ["--session-ttl", "12s"] });
 const inSandbox = sandboxed(type, new URL("./running-steps-handler.js", import.meta.url));
@@ -61,6 +68,21 @@ describe("a running step", { timeout: 120_000, concurrency: true }, () => {
     await awaitStep(id, "match");
   });
 
+  it("is shown although it blocks the worker's event loop", async (t) => {
+    const worker = startProgram("blocking-step", server.url, "frozen");
+    t.after(() => worker.kill("SIGKILL"));
+    const { id } = await client.enqueue(type, { dir: "" }, { queue: "frozen" });
+    await awaitStep(id, "match");
+  });
+
+  it("costs no message to the heartbeat thread", async (t) => {
+    const posted = t.mock.method(Thread.prototype, "postMessage");
+    const { id } = await start(t, client, "quiet", order);
+    await awaitStep(id, "ship");
+    assert.ok(posted.mock.callCount() > 0);
+    assert.doesNotMatch(JSON.stringify(posted.mock.calls.map((call) => call.arguments)), /"ship"/);
+  });
+
   it("is not reported below feature level 12", async (t) => {
     const [old] = (await Server.cluster(1, "--max-feature-level", "11", "--session-ttl", "12s")) as [Server];
     const heartbeats: string[] = [];
@@ -89,12 +111,42 @@ describe("a running step", { timeout: 120_000, concurrency: true }, () => {
     assert.doesNotMatch(heartbeats.join(), /running_steps/);
   });
 
-  it("is listed if it is among the oldest, and not quick", async () => {
-    const { oldestSteps } = await import(new URL("../../dist/esm/worker/running-steps.js", import.meta.url).href);
-    const lease = (age: number) => ({ taskId: "task", token: `${age}`, steps: new Map([["é".repeat(128), -age]]) });
-    assert.equal(oldestSteps([lease(999)], 0), undefined);
-    const leases = Array.from({ length: 4096 }, (_, i) => lease(1000 * (i + 1)));
-    const listed = oldestSteps(leases, 0);
+  it("is listed if it is among the oldest, and not quick", () => {
+    const board = new StepBoard();
+    const lease = (ticket: number, age: number) => {
+      board.set(ticket, { name: "é".repeat(128), began: -age });
+      return { taskId: "task", token: `${age}`, ticket };
+    };
+    assert.equal(oldestSteps(board, [lease(1, 999)], 0), undefined);
+    const leases = Array.from({ length: 4096 }, (_, i) => lease(i + 1, 1000 * (i + 1)));
+    const listed = oldestSteps(board, leases, 0);
     assert.deepEqual([listed.length, listed[0].age_seconds, listed.at(-1).age_seconds], [390, 4096, 4096 - 389]);
+  });
+});
+
+describe("the step board", () => {
+  it("returns the last step of each slot, and only to its own ticket", () => {
+    let seed = 1;
+    const random = (limit: number): number => {
+      seed = (seed * 48271) % 2147483647;
+      return seed % limit;
+    };
+    const writer = new StepBoard();
+    const reader = new StepBoard(writer.memory);
+    const slots = [1, 2, 3, CELLS - 2, CELLS - 1];
+    const tickets = slots.flatMap((slot) => [slot, slot + CELLS]);
+    const expected = new Map<number, object | undefined>();
+
+    for (let i = 0; i < 2000; i++) {
+      const ticket = tickets[random(tickets.length)] as number;
+      const character = ["a", "é", "😀"][random(3)] as string;
+      const size = [4, 4 + random(252), MAX_NAME][random(3)] as number;
+      const name = character.repeat(size / Buffer.byteLength(character));
+      const step = random(4) === 0 ? undefined : { name, began: random(2 ** 30) / 7 };
+      writer.set(ticket, step);
+      expected.delete(ticket < CELLS ? ticket + CELLS : ticket - CELLS);
+      expected.set(ticket, step);
+      for (const other of tickets) assert.deepEqual(reader.get(other), expected.get(other));
+    }
   });
 });

@@ -1,5 +1,6 @@
 import { types } from "node:util";
 import type { Client } from "../client.js";
+import { performance } from "../clock.js";
 import { outputSubject } from "../codec.js";
 import { sleep } from "../duration.js";
 import { messageOf, RowlockError } from "../errors.js";
@@ -23,6 +24,7 @@ import { aside, type RunningTask, type StepStream, type Surroundings, type TaskL
 import { RUNNING_STEPS_LEVEL } from "./running-steps.js";
 import { sandboxOf } from "./sandbox.js";
 import { CLEANUP_TIME, SandboxPool } from "./sandbox-pool.js";
+import type { RunningStep } from "./step-board.js";
 import { StreamSender } from "./stream-sender.js";
 
 /** Output is sent in chunks of this many bytes. */
@@ -141,6 +143,8 @@ class LeaseSurroundings implements Surroundings {
   concurrency: number | undefined;
   /** The number of streams that the lease has started. */
   #runs = 0;
+  /** The steps whose functions are running, by name and oldest first. It is created by the first step. */
+  #steps: Map<string, RunningStep> | undefined;
 
   constructor(
     private readonly client: Client,
@@ -179,7 +183,12 @@ class LeaseSurroundings implements Surroundings {
   runningStep(name: string, isRunning: boolean): void {
     const { given, session, ticket } = this.lease;
     if ((given.feature_level ?? 0) < RUNNING_STEPS_LEVEL) return;
-    session.heartbeats.post({ step: { token: given.token, ticket, name, isRunning } });
+    if (session.leases.get(given.token) !== this.lease) return; // by now, a later lease may have its slot
+
+    this.#steps ??= new Map();
+    this.#steps.delete(name);
+    if (isRunning) this.#steps.set(name, { name, began: performance.now() });
+    session.steps.set(ticket, this.#steps.values().next().value);
   }
 
   unexpected(error: unknown): void {

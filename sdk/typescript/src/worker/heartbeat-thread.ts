@@ -8,9 +8,10 @@ import { Exchange } from "./exchange.js";
 import { LeaseBoard, RETURNED, STARTED } from "./lease-board.js";
 import type { FromThread, HeldLease, ThreadData, ToThread } from "./messages.js";
 import { Output } from "./output.js";
-import { noteStep, oldestSteps, type WithSteps } from "./running-steps.js";
+import { oldestSteps } from "./running-steps.js";
+import { StepBoard } from "./step-board.js";
 
-const { connection, session, ttl, since, board: memory, blockLimit } = workerData as ThreadData;
+const { connection, session, ttl, since, board: memory, steps, timeOrigin, blockLimit } = workerData as ThreadData;
 const port = parentPort as NonNullable<typeof parentPort>;
 
 /** The minimum time between heartbeats that report progress or starts, and the interval of `inspect`. */
@@ -20,7 +21,7 @@ const [BUSY, IDLE] = [Math.min(ttl / 4, Math.max(ttl / 12, 1000)), ttl / 4];
 /** The main thread counts as blocked after this long without a pulse. */
 const BLOCKED = 1_000;
 
-interface Entry extends HeldLease, WithSteps {
+interface Entry extends HeldLease {
   /** The server has taken the lease back, but its handler may still be running. */
   revoked?: boolean;
   /** The number of inspections that found it started. */
@@ -38,6 +39,9 @@ interface HeartbeatResponse {
 const silent = { info: () => {}, warn: () => {} };
 const link = new Link(connection, { retryFor: ttl / 4, attemptTimeout: ttl / 4 }, silent);
 const board = new LeaseBoard(memory);
+const stepBoard = new StepBoard(steps);
+/** How far the main thread's `performance.now` is ahead of this thread's. */
+const clockOffset = Date.now() - timeOrigin - performance.now();
 const output = new Output(link);
 const leases = new Map<string, Entry>();
 const progress = new Map<string, object>();
@@ -80,7 +84,8 @@ async function beat(): Promise<void> {
   const listed = new Map(leases);
   const kept = [...listed.values()].filter((l) => !l.revoked);
   const held = kept.map((l) => ({ task_id: l.taskId, token: l.token, started: board.is(l.ticket, STARTED) }));
-  const body = { held, progress: [...progress.values()], running_steps: oldestSteps(kept, performance.now()) };
+  const runningSteps = oldestSteps(stepBoard, kept, performance.now() + clockOffset);
+  const body = { held, progress: [...progress.values()], running_steps: runningSteps };
   progress.clear();
   let gone: string[] | undefined;
   try {
@@ -189,9 +194,6 @@ port.on("message", (m: ToThread) => {
   } else if ("progress" in m) {
     progress.set(m.progress.token, m.progress);
     beatSoon();
-  } else if ("step" in m) {
-    const lease = leases.get(m.step.token); // by now, a later lease may have the token
-    if (lease?.ticket === m.step.ticket) noteStep(lease, m.step.name, m.step.isRunning, performance.now());
   } else if ("confirm" in m) {
     confirmations.push(m.confirm);
     void beat();

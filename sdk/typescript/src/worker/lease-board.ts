@@ -1,5 +1,5 @@
 /** More than the leases that a worker can hold, plus its stuck handlers. */
-const CELLS = 8192;
+export const CELLS = 8192;
 const MAX_TICKET = 2 ** 28;
 
 export const WAITING = 0;

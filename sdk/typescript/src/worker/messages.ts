@@ -22,6 +22,10 @@ export interface ThreadData {
   since: number;
   /** The memory of the `LeaseBoard`. */
   board: SharedArrayBuffer;
+  /** The memory of the `StepBoard`. */
+  steps: SharedArrayBuffer;
+  /** When the main thread's `performance.now` was zero, by the wall clock. A thread may have an origin of its own. */
+  timeOrigin: number;
   /** How long timed-out handlers may block the event loop before the process is killed, in milliseconds. */
   blockLimit: number;
 }
@@ -30,8 +34,6 @@ export type ToThread =
   | { hold: HeldLease[] }
   | { drop: string[] }
   | { progress: { task_id: string; token: string; percent: number; message: string } }
-  /** The function of a step is called, or has ended. */
-  | { step: { token: string; ticket: number; name: string; isRunning: boolean } }
   /** Requests an immediate heartbeat, and a `confirmed` message with the same number. */
   | { confirm: number }
   | { output: Chunk }

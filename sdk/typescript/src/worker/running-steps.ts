@@ -1,4 +1,6 @@
 // The steps that a worker's heartbeats name, so that an operator can see a step that hangs. Times are in milliseconds.
+import type { HeldLease } from "./messages.js";
+import type { StepBoard } from "./step-board.js";
 
 /** Below this feature level, a server may refuse a heartbeat with `running_steps`. */
 export const RUNNING_STEPS_LEVEL = 12;
@@ -8,14 +10,6 @@ const MIN_AGE = 1_000;
 const MAX_BYTES = 128 << 10;
 const OVERHEAD = 80;
 
-/** A lease with the steps whose functions are running. */
-export interface WithSteps {
-  taskId: string;
-  token: string;
-  /** When each step began, oldest first. It is created by the first step. */
-  steps?: Map<string, number>;
-}
-
 interface LeaseStep {
   task_id: string;
   token: string;
@@ -23,20 +17,13 @@ interface LeaseStep {
   age_seconds: number;
 }
 
-/** Adds a step that begins now, or removes one that has ended. */
-export function noteStep(lease: WithSteps, name: string, isRunning: boolean, now: number): void {
-  lease.steps ??= new Map();
-  lease.steps.delete(name);
-  if (isRunning) lease.steps.set(name, now);
-}
-
 /** Returns the oldest step of each lease. Without any it returns undefined, because older servers refuse even an empty list. */
-export function oldestSteps(leases: WithSteps[], now: number): LeaseStep[] | undefined {
+export function oldestSteps(board: StepBoard, leases: HeldLease[], now: number): LeaseStep[] | undefined {
   const steps: LeaseStep[] = [];
   for (const lease of leases) {
-    const oldest = lease.steps?.entries().next().value;
+    const oldest = board.get(lease.ticket);
     if (!oldest) continue;
-    const [name, began] = oldest;
+    const { name, began } = oldest;
     const age = Math.round(now - began);
     if (age >= MIN_AGE) steps.push({ task_id: lease.taskId, token: lease.token, name, age_seconds: age / 1000 });
   }

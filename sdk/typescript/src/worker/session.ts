@@ -13,6 +13,7 @@ import { Lease } from "./lease.js";
 import { FINISHED, type LeaseBoard } from "./lease-board.js";
 import type { LeasedTask } from "./leased-task.js";
 import { failed, Permanent, type StopCause, Stopped } from "./outcome.js";
+import { StepBoard } from "./step-board.js";
 
 /** The worker, as its session sees it. */
 export interface SessionOwner {
@@ -44,6 +45,7 @@ export class Session {
   readonly leases = new Map<string, Lease>();
   /** Resolves when the session is gone, with the error if the worker cannot continue with a new one. */
   readonly ended: Promise<Error | undefined>;
+  readonly steps = new StepBoard();
   heartbeats!: SessionHeartbeats;
   readonly #gone = new AbortController();
   readonly #polling = new AbortController();
@@ -88,6 +90,8 @@ export class Session {
       ttl: ttl_seconds * 1000,
       since,
       board: owner.board.memory,
+      steps: session.steps.memory,
+      timeOrigin: wallClock() - performance.now(),
       // A breakpoint looks like a blocked event loop.
       blockLimit: inspectorUrl() ? Number.POSITIVE_INFINITY : settings.blockLimit,
     };
