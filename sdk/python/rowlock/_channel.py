@@ -96,15 +96,16 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_close_after_fork)
 
 
-def spawn(module: str, *, flags: Sequence[str] = ()) -> tuple[subprocess.Popen[bytes], Channel]:
-    """Call `module.main(channel_fd)` in a new interpreter with this one's module path, out of reach of the terminal's signals."""
+def spawn(module: str, *, flags: Sequence[str] = (), fds: Sequence[int] = ()) -> tuple[subprocess.Popen[bytes], Channel]:
+    """Call `module.main(channel_fd, *fds)` in a new interpreter with this one's module path, out of reach of terminal signals."""
     ours, theirs = socket.socketpair()
     with theirs:
-        program = f"from {module} import main; sys.exit(main({theirs.fileno()}))"
+        passed = [theirs.fileno(), *fds]
+        program = f"from {module} import main; sys.exit(main(*{passed}))"
         path = [p for p in sys.path if isinstance(p, str)]
         command = [sys.executable, *flags, "-c", f"import sys; sys.path[:] = {path!a}; {program}"]
         try:
-            process = subprocess.Popen(command, pass_fds=[theirs.fileno()], start_new_session=True)
+            process = subprocess.Popen(command, pass_fds=passed, start_new_session=True)
         except OSError:
             ours.close()
             raise

@@ -21,17 +21,18 @@ from rowlock._http import Message
 from rowlock._pool import Hello
 from rowlock._runner import Runner
 from rowlock._signals import StopSignals
+from rowlock._step_board import StepBoard
 from rowlock.worker import Worker
 
 POLL_INTERVAL = 0.1  # seconds between checks for signals, `Worker.stop` and stuck handlers
 
 
-def main(channel_fd: int, lifeline: int) -> int:
+def main(channel_fd: int, lifeline: int, board_fd: int | None = None) -> int:
     """Run the process and return its exit status.
 
     It starts no thread before the application is imported, because gevent cannot patch such a process and a fork would lose it.
     """
-    channel = _connect(channel_fd, lifeline)
+    channel, board = _connect(channel_fd, lifeline, board_fd)
     with suppress(RuntimeError, OSError):  # there is no standard error
         faulthandler.enable(all_threads=False)
     channel.send(("started",))
@@ -47,8 +48,8 @@ def main(channel_fd: int, lifeline: int) -> int:
             if not (fds := _template.serve(channel)):
                 return 0
             os.close(lifeline)
-            channel = _connect(*fds)
-        hosting(worker).serve = partial(_serve, worker, channel, options.max_memory_per_child)
+            channel, board = _connect(*fds)
+        hosting(worker).serve = partial(_serve, worker, channel, board, options.max_memory_per_child)
         worker.run()  # a subclass may override it
     except (_app.UsageError, errors.RowlockError) as e:
         return _app.print_error(e)
@@ -57,8 +58,8 @@ def main(channel_fd: int, lifeline: int) -> int:
     return 0
 
 
-def _connect(channel_fd: int, lifeline: int) -> Channel:
-    """Open the channel. On Linux, also have the kernel kill this process group when the lifeline's other end closes.
+def _connect(channel_fd: int, lifeline: int, board_fd: int | None = None) -> tuple[Channel, StepBoard]:
+    """Open the channel and the board. On Linux, also have the kernel kill this process group when the lifeline's other end closes.
 
     Unlike the check in `_obey`, that works while a handler holds the interpreter lock.
     """
@@ -68,7 +69,10 @@ def _connect(channel_fd: int, lifeline: int) -> Channel:
             fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
             fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
-    return Channel(socket.socket(fileno=channel_fd))
+    board = StepBoard(board_fd)
+    if board_fd is not None:
+        os.close(board_fd)
+    return Channel(socket.socket(fileno=channel_fd)), board
 
 
 def _resident_memory() -> int:
@@ -80,7 +84,7 @@ def _resident_memory() -> int:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
-def _serve(worker: Worker, channel: Channel, max_memory: int, app: Application) -> None:
+def _serve(worker: Worker, channel: Channel, board: StepBoard, max_memory: int, app: Application) -> None:
     def on_outcome(outcome: Message) -> None:
         used = _resident_memory() if max_memory else 0
         channel.send(("outcome", outcome, used if used > max_memory else 0))
@@ -94,7 +98,7 @@ def _serve(worker: Worker, channel: Channel, max_memory: int, app: Application) 
         app,
         on_outcome,
         lambda *progress: channel.send(("progress", *progress)),
-        lambda *step: channel.send(("step", *step)),
+        board,
     )
     with StopSignals() as signals, runner:
         channel.send(("ready", Hello(settings(), transport.config, transport.attempt_timeout, _launch.hooks())))

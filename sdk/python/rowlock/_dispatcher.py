@@ -34,6 +34,7 @@ from rowlock._http import Message
 from rowlock._loop import Loop
 from rowlock._pace import Pace
 from rowlock._session import Lease, Session
+from rowlock._step_board import Step
 from rowlock.client import Client
 from rowlock.running import now
 
@@ -107,7 +108,7 @@ class Settings:
 
 
 class Executor(Protocol):
-    """Runs handlers and reports to the dispatcher that it is attached to. All methods are called on the loop."""
+    """Runs handlers and reports to the dispatcher that it is attached to. All methods but one are called on the loop."""
 
     supervised: bool
     """Whether this process survives a handler that crashes."""
@@ -126,6 +127,9 @@ class Executor(Protocol):
 
     def holder(self, token: str) -> Lease | None:
         """Return the lease whose handler runs under a token. No other lease with that token may start."""
+
+    def running_steps(self) -> list[Step]:
+        """Return the oldest running step of each handler. Safe in any thread."""
 
     def start(self, lease: Lease) -> bool:
         """Start the task at the next `flush`, or return False if it cannot start now."""
@@ -246,6 +250,7 @@ class Dispatcher:
             until_empty=self._settings.until_empty,
             supervised=self._executor.supervised,
             helper=self._helper,
+            read_steps=self._executor.running_steps,
         )
         self._sessions.append(session)
 

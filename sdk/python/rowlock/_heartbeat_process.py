@@ -17,10 +17,10 @@ from collections import deque
 from contextlib import suppress
 from typing import Any
 
-from rowlock import _channel, errors
+from rowlock import _channel, _running_steps, errors
 from rowlock._api import Api, transport_of
 from rowlock._http import Transport
-from rowlock._running_steps import RunningSteps
+from rowlock._step_board import StepBoard
 from rowlock.running import now
 
 START_TIMEOUT = 30.0  # seconds after which the worker starts although the helper is not ready
@@ -29,20 +29,21 @@ START_TIMEOUT = 30.0  # seconds after which the worker starts although the helpe
 class HeartbeatProcess:
     """The worker's side. Any thread may record changes; `flush` sends them."""
 
-    def __init__(self, transport: Transport) -> None:
-        self._process, self._channel = _channel.spawn(__name__, flags=["-S"])
+    def __init__(self, transport: Transport, board_fd: int | None) -> None:
+        fds = [] if board_fd is None else [board_fd]
+        self._process, self._channel = _channel.spawn(__name__, flags=["-S"], fds=fds)
         self._channel.receive(START_TIMEOUT)  # the first handler's lease could expire while the helper is still starting
         self._changes: deque[tuple[Any, ...]] = deque([("config", transport.config)])
         self._interval = 1.0
         self._flush_at = 0.0
 
     @classmethod
-    def start(cls, client: Api) -> HeartbeatProcess | None:
-        """Start the helper, or return None where that is not possible."""
+    def start(cls, client: Api, board_fd: int | None = None) -> HeartbeatProcess | None:
+        """Start the helper, or return None where that is not possible. `board_fd` is the file of the worker's `StepBoard`."""
         if not (transport := transport_of(client)) or getattr(sys, "frozen", False) or not sys.executable or os.name != "posix":
             return None
         try:
-            return cls(transport)
+            return cls(transport, board_fd)
         except OSError:
             return None
 
@@ -66,10 +67,6 @@ class HeartbeatProcess:
         self._changes.append(("drop", token))
         self._flush_at = 0.0
 
-    def note_step(self, token: str, name: str, began: float | None) -> None:
-        """Send the start or end of a step immediately, because its function may never let `flush` run."""
-        self._channel.send([("step", token, name, began)])
-
     def flush(self) -> None:
         """Send the changes, or from time to time an empty list as a sign of life."""
         if time.monotonic() >= self._flush_at:
@@ -84,7 +81,7 @@ class HeartbeatProcess:
         self._channel.socket.close()
 
 
-def main(fd: int) -> None:
+def main(fd: int, board_fd: int | None = None) -> None:
     """Run the helper until the worker's end of the channel closes."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # a service manager signals every process; the worker still needs this one
@@ -94,14 +91,15 @@ def main(fd: int) -> None:
     started = True
     session, ttl = "", 30.0
     held: dict[str, str] = {}
-    steps = RunningSteps()
+    board = StepBoard(board_fd)
     heard_at = time.monotonic()
 
     def heartbeat() -> None:
         if held and transport is not None:
             leases = [{"task_id": task_id, "token": token, "started": started} for token, task_id in held.items()]
+            steps = _running_steps.fields(board.read(), held, now())
             with suppress(errors.RowlockError):
-                transport.call("POST", f"/v1/sessions/{session}:heartbeat", {"held": leases, **steps.fields(now())})
+                transport.call("POST", f"/v1/sessions/{session}:heartbeat", {"held": leases, **steps})
 
     while (batches := channel.receive(ttl / 8)) is not None:
         if batches:
@@ -114,15 +112,9 @@ def main(fd: int) -> None:
                     held[values[0]] = values[1]
                 elif kind == "drop":
                     held.pop(values[0], None)
-                    steps.drop(values[0])
-                elif kind == "step":
-                    token, name, began = values
-                    if token in held:
-                        steps.note(token, held[token], name, began)
                 elif kind == "session":
                     session, ttl = values
                     held.clear()
-                    steps.clear()
                 elif kind == "omit_starts":
                     started = False
                 else:

@@ -19,6 +19,7 @@ from rowlock._http import Message
 from rowlock._loop import Loop
 from rowlock._runner import Runner
 from rowlock._session import Lease
+from rowlock._step_board import StepBoard
 
 log = logging.getLogger("rowlock.worker")
 
@@ -28,17 +29,20 @@ class InProcessExecutor:
 
     supervised = False
 
-    def __init__(self, app: Application, loop: Loop, settings: Settings, max_stuck: int, announce: Callable[[], None]) -> None:
+    def __init__(
+        self, app: Application, loop: Loop, settings: Settings, max_stuck: int, announce: Callable[[], None], board: StepBoard
+    ) -> None:
         self.runner = Runner(
             app,
             lambda outcome: loop.post(self._on_outcome, outcome),
             lambda *progress: loop.post(self._on_progress, *progress),
-            self._on_step,
+            board,
         )
         self.stuck: set[Lease] = set()
         self.leaks_threads = False  # over `max_stuck` cancelled calls are still running
         self.announce = announce
         self.flush = self.runner.flush
+        self.running_steps = board.read
         self._settings, self._max_stuck, self._on_failure = settings, max_stuck, app.on_failure
         self._leases: dict[str, Lease] = {}
 
@@ -115,8 +119,3 @@ class InProcessExecutor:
     def _on_progress(self, token: str, percent: int, message: str) -> None:
         if lease := self._leases.get(token):
             lease.session.set_progress(lease, percent, message)
-
-    def _on_step(self, token: str, name: str, began: float | None) -> None:
-        """Run in the handler's thread, because the loop would not run again if the step held the interpreter lock."""
-        if lease := self._leases.get(token):
-            lease.session.set_step(lease, name, began)

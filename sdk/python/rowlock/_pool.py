@@ -1,7 +1,7 @@
 """The executor of the worker command: child processes that are replaced when they crash, hang or reach a limit.
 
 Messages are tuples. To a child (see `_child`): configure, announce, run, stop, cancel, force, abandon, report, exit.
-From a child: started, template, ready, outcome, progress, step, abandoned, interrupted, stuck_threads, retire, shutdown.
+From a child: started, template, ready, outcome, progress, abandoned, interrupted, stuck_threads, retire, shutdown.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from rowlock._failure_log import report_failure
 from rowlock._http import Transport
 from rowlock._loop import Loop
 from rowlock._session import Lease
+from rowlock._step_board import Step, StepBoard, shared_file
 from rowlock._template import Copy, Template
 from rowlock.client import Client
 from rowlock.running import now
@@ -72,9 +73,10 @@ class _Child:
         lifeline, self.lifeline = os.pipe()
         try:
             ours, theirs = socket.socketpair()
-            with theirs:
+            with theirs, shared_file() as board_fd:
                 self.channel = _channel.Channel(ours)
-                self.process = start([theirs.fileno(), lifeline])
+                self.board = StepBoard(board_fd)
+                self.process = start([fd for fd in (theirs.fileno(), lifeline, board_fd) if fd is not None])
         except OSError:
             os.close(self.lifeline)
             raise
@@ -225,6 +227,9 @@ class ProcessPool:
     def holder(self, token: str) -> Lease | None:
         child = self._owners.get(token)
         return None if child is None else child.leases[token]
+
+    def running_steps(self) -> list[Step]:
+        return [step for child in list(self._children) for step in child.board.read()]
 
     def start(self, lease: Lease) -> bool:
         reserved = 0 if lease.isolate else self._reserved
@@ -525,10 +530,6 @@ class ProcessPool:
     def _on_progress(self, child: _Child, token: str, percent: int, message: str) -> None:
         if lease := child.leases.get(token):
             lease.session.set_progress(lease, percent, message)
-
-    def _on_step(self, child: _Child, token: str, name: str, began: float | None) -> None:
-        if lease := child.leases.get(token):
-            lease.session.set_step(lease, name, began)
 
     def _on_abandoned(self, child: _Child, token: str, stack: str) -> None:
         child.respond_by = math.inf

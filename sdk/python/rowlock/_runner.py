@@ -15,11 +15,12 @@ from typing import Any
 
 from rowlock import _django, _running_steps, _stream_sender, _text, errors, outcome
 from rowlock._attempt import Attempt, encode_result, read_task
-from rowlock._control import OnStep, control, wait_for_worker
+from rowlock._control import control, wait_for_worker
 from rowlock._failure_log import log_failure
 from rowlock._hosting import Application, Hook
 from rowlock._http import Message
 from rowlock._output import Output, capture_logs
+from rowlock._step_board import StepBoard
 from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
@@ -45,10 +46,10 @@ class Runner:
         app: Application,
         on_outcome: Callable[[Message], None],
         on_progress: Callable[[str, int, str], None],
-        on_step: OnStep | None = None,
+        board: StepBoard,
     ) -> None:
         self._app, self._on_outcome, self._on_progress = app, on_outcome, on_progress
-        self._on_step = on_step
+        self._board = board
         self._threads = ThreadPool("rowlock", _django.in_own_thread)
         self._async = AsyncThread()
         self._attempts: dict[str, Attempt] = {}
@@ -109,7 +110,7 @@ class Runner:
         if self._streams is not None and message.get("feature_level", 0) >= _stream_sender.LEVEL:
             state.open_stream = self._streams.opener(running)
         if message.get("feature_level", 0) >= _running_steps.LEVEL:
-            state.note_step = self._on_step
+            state.note_step = self._board.note
         if (report := self._app.on_failure) is not None:
             state.on_step_retry += (lambda error, _: report(running, error),)
         self._new.append(attempt)
@@ -244,6 +245,7 @@ class Runner:
         state.disconnect()
         if self._output is not None:
             self._output.end(running)
+        self._board.drop(str(running.token))
         del self._attempts[str(running.token)]
         return {"task_id": running.id, "token": str(running.token), "took": now() - began, **result}
 

@@ -11,13 +11,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from rowlock import _text, errors
+from rowlock import _running_steps, _text, errors
 from rowlock._exchange import Exchange, Reply
 from rowlock._failures import is_unacceptable
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Message
 from rowlock._loop import Loop
-from rowlock._running_steps import RunningSteps
+from rowlock._step_board import Step
 from rowlock.client import Client
 from rowlock.running import now
 
@@ -139,13 +139,14 @@ class Session:
 
     def __init__(
         self, client: Client, info: Message, loop: Loop, listener: Listener,
-        *, until_empty: bool, supervised: bool, helper: HeartbeatProcess | None,
+        *, until_empty: bool, supervised: bool, helper: HeartbeatProcess | None, read_steps: Callable[[], list[Step]],
     ) -> None:  # fmt: skip
         self.seen = 0
         """Leases that the listener has processed; maintained by the listener."""
         self.closed = False
         self._client, self._info, self._loop, self._listener = client, info, loop, listener
         self._until_empty, self._supervised, self._helper = until_empty, supervised, helper
+        self._read_steps = read_steps
         self._exchange = Exchange(client)
         self._id, self._ttl = "", 30.0
         self._lock = threading.Lock()
@@ -153,7 +154,6 @@ class Session:
         self._held: dict[str, Lease] = {}
         self._crashed: set[str] = set()  # held tokens that are left to expire with the session
         self._progress: dict[str, tuple[int, str]] = {}
-        self._steps = RunningSteps()
         self._outbox: list[tuple[Lease, Message]] = []
         self._sending = 0  # outcomes in flight
         self._limit = 0  # total number of leases that the listener has asked for
@@ -210,15 +210,6 @@ class Session:
                 self._progress[lease.token] = (percent, message)
         self._heartbeat_due.set()
 
-    def set_step(self, lease: Lease, name: str, began: float | None) -> None:
-        """Note that the function of a step began at a time, or with None that it has ended. Safe in any thread."""
-        with self._lock:  # an exception that interrupts the handler could leave the condition's wrapper locked
-            if self._held.get(lease.token) is not lease:
-                return
-            self._steps.note(lease.token, lease.task_id, name, began)
-        if self._helper is not None:
-            self._helper.note_step(lease.token, name, began)
-
     @property
     def undelivered(self) -> int:
         """The number of outcomes that the servers have not acknowledged."""
@@ -262,7 +253,6 @@ class Session:
         if self._held.get(token := lease.token) is lease:  # a later lease may have the same token
             del self._held[token]
             self._progress.pop(token, None)
-            self._steps.drop(token)
             if self._helper is not None:
                 self._helper.drop(token)
 
@@ -445,14 +435,13 @@ class Session:
         with self._changed:
             held = dict(self._held)
             progress, self._progress = self._progress, {}
-            steps = self._steps.fields(now())
         body = {
             "held": [{"task_id": lease.task_id, "token": token, "started": lease.started} for token, lease in held.items()],
             "progress": [
                 {"task_id": held[token].task_id, "token": token, "percent": percent, "message": message}
                 for token, (percent, message) in progress.items()
             ],
-            **steps,
+            **self._step_fields(held),
         }
         sent_at = now()
         response = self._exchange.call(f"/v1/sessions/{self._id}:heartbeat", body, retry_for=self._ttl / 6)
@@ -471,6 +460,11 @@ class Session:
                 self._loop.post(self._listener.on_cancelling, lease)
         if response.get("draining"):
             self._loop.post(self._listener.on_drain)
+
+    def _step_fields(self, held: dict[str, Lease]) -> Message:
+        # The handler of an earlier lease with the same token may still be running.
+        steps = [step for step in self._read_steps() if step.token in held and step.began >= held[step.token].received_at]
+        return _running_steps.fields(steps, {token: lease.task_id for token, lease in held.items()}, now())
 
     def _look_up_cause(self, lease: Lease) -> str:
         try:

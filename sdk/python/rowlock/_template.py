@@ -24,6 +24,8 @@ from rowlock.running import now
 POLL_INTERVAL = 0.02
 FORK_TIMEOUT = 10.0
 
+MAX_DESCRIPTORS = 3  # of a copy: its channel, its lifeline and its step board
+
 
 class Template:
     """The supervisor's side."""
@@ -107,7 +109,7 @@ def serve(channel: Channel) -> list[int]:
             if not channel.readable(POLL_INTERVAL):
                 continue
             try:
-                _, fds, _, _ = socket.recv_fds(channel.socket, 1, 2)
+                _, fds, _, _ = socket.recv_fds(channel.socket, 1, MAX_DESCRIPTORS)
             except ConnectionError:
                 return []
             if not fds:

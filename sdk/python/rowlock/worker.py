@@ -18,6 +18,7 @@ from rowlock._in_process import InProcessExecutor
 from rowlock._loop import Loop
 from rowlock._pace import fixed_prefetch
 from rowlock._signals import StopSignals
+from rowlock._step_board import StepBoard, shared_file
 from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
 from rowlock.logs import context_of
@@ -155,10 +156,12 @@ class Worker:
         with ExitStack() as stack:
             signals = stack.enter_context(StopSignals())
             loop = stack.enter_context(closing(Loop()))
-            helper = HeartbeatProcess.start(app.client) if self.heartbeat_process else None
+            with shared_file() as board_fd:
+                board = StepBoard(board_fd)
+                helper = HeartbeatProcess.start(app.client, board_fd) if self.heartbeat_process else None
             if helper is not None:
                 stack.callback(helper.close)
-            self._executor = InProcessExecutor(app, loop, settings, self.max_stuck, self._announce)
+            self._executor = InProcessExecutor(app, loop, settings, self.max_stuck, self._announce, board)
             stack.enter_context(self._executor.runner)
             dispatcher = Dispatcher(
                 app.client, settings, loop, self._executor, lambda: signals.count or self._stop.is_set(), helper

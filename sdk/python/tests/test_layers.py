@@ -18,7 +18,8 @@ LAYERS = {
     "tasks": """_attempt _combiner _declaration _handlers _kind_warnings _kinds combining discovery failure_handlers outcome
         periodic steps tasks""",
     "worker": """_channel _dispatcher _exchange _failure_log _health _heartbeat_process _hosting _in_process _launch _loop _output
-        _pace _pool _runner _running_steps _session _signals _stream_sender _subprocesses _supervisor _template worker""",
+        _pace _pool _runner _running_steps _session _signals _step_board _stream_sender _subprocesses _supervisor _template
+        worker""",
     "testing": "_dev_server _eager _handler_errors _memory* _test_client testing",
     "entry points": "__init__ __main__ _app _child django* pytest_plugin sentry testserver",
 }
