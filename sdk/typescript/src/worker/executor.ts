@@ -186,9 +186,12 @@ class LeaseSurroundings implements Surroundings {
     if (session.leases.get(given.token) !== this.lease) return; // by now, a later lease may have its slot
 
     this.#steps ??= new Map();
+    const before = this.#steps.values().next().value;
     this.#steps.delete(name);
     if (isRunning) this.#steps.set(name, { name, began: performance.now() });
-    session.steps.set(ticket, this.#steps.values().next().value);
+
+    const oldest = this.#steps.values().next().value;
+    if (oldest !== before) session.steps.set(ticket, oldest); // a heartbeat omits a slot that is being written
   }
 
   unexpected(error: unknown): void {

@@ -6,12 +6,12 @@ import { RowlockError } from "../errors.js";
 import { Link } from "../link.js";
 import { Exchange } from "./exchange.js";
 import { LeaseBoard, RETURNED, STARTED } from "./lease-board.js";
-import type { FromThread, HeldLease, ThreadData, ToThread } from "./messages.js";
+import type { FromThread, HeldLease, StartData, ToThread } from "./messages.js";
 import { Output } from "./output.js";
 import { oldestSteps } from "./running-steps.js";
 import { StepBoard } from "./step-board.js";
 
-const { connection, session, ttl, since, board: memory, steps, timeOrigin, blockLimit } = workerData as ThreadData;
+const { connection, session, ttl, since, board: memory, steps, timeOrigin, blockLimit } = workerData as StartData;
 const port = parentPort as NonNullable<typeof parentPort>;
 
 /** The minimum time between heartbeats that report progress or starts, and the interval of `inspect`. */

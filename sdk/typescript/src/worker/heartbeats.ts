@@ -1,6 +1,6 @@
 import { Worker as Thread } from "node:worker_threads";
-import { clearInterval, clearTimeout, setInterval, setTimeout } from "../clock.js";
-import type { FromThread, Revocation, ThreadData, ToThread } from "./messages.js";
+import { clearInterval, clearTimeout, performance, setInterval, setTimeout, wallClock } from "../clock.js";
+import type { FromThread, Revocation, StartData, ThreadData, ToThread } from "./messages.js";
 import { heartbeatProgram } from "./programs.js";
 
 /** Receives the news from heartbeats. See `FromThread`. */
@@ -42,7 +42,7 @@ export class Heartbeats {
   #exited = false;
   #refresh: NodeJS.Timeout | undefined;
 
-  private constructor(data: ThreadData, listener: HeartbeatListener) {
+  private constructor(data: StartData, listener: HeartbeatListener) {
     // Flags such as --import are meant for the application, not for this thread.
     const thread = new Thread(heartbeatProgram, {
       eval: true,
@@ -78,7 +78,8 @@ export class Heartbeats {
   static async start(data: ThreadData, listener: HeartbeatListener): Promise<Heartbeats> {
     const { token } = data.connection;
     const connection = { ...data.connection, token: typeof token === "function" ? await token() : token };
-    const heartbeats = new Heartbeats({ ...data, connection }, listener);
+    const timeOrigin = wallClock() - performance.now();
+    const heartbeats = new Heartbeats({ ...data, connection, timeOrigin }, listener);
     await heartbeats.#ready;
     if (typeof token !== "function") return heartbeats;
     heartbeats.#refresh = setInterval(async () => {

@@ -24,10 +24,13 @@ export interface ThreadData {
   board: SharedArrayBuffer;
   /** The memory of the `StepBoard`. */
   steps: SharedArrayBuffer;
-  /** When the main thread's `performance.now` was zero, by the wall clock. A thread may have an origin of its own. */
-  timeOrigin: number;
   /** How long timed-out handlers may block the event loop before the process is killed, in milliseconds. */
   blockLimit: number;
+}
+
+export interface StartData extends ThreadData {
+  /** When the main thread's `performance.now` was zero, by the wall clock. In Bun, each thread has its own origin. */
+  timeOrigin: number;
 }
 
 export type ToThread =

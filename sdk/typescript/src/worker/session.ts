@@ -91,7 +91,6 @@ export class Session {
       since,
       board: owner.board.memory,
       steps: session.steps.memory,
-      timeOrigin: wallClock() - performance.now(),
       // A breakpoint looks like a blocked event loop.
       blockLimit: inspectorUrl() ? Number.POSITIVE_INFINITY : settings.blockLimit,
     };

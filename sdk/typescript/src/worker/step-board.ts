@@ -13,7 +13,7 @@ const SLOT_SIZE = NAME + MAX_NAME;
 /** A step whose function is running. */
 export interface RunningStep {
   name: string;
-  /** By the main thread's `performance.now`. */
+  /** The start time, from the main thread's `performance.now`. */
   began: number;
 }
 
