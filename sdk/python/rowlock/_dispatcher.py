@@ -108,7 +108,7 @@ class Settings:
 
 
 class Executor(Protocol):
-    """Runs handlers and reports to the dispatcher that it is attached to. All methods but one are called on the loop."""
+    """Runs handlers and reports to the dispatcher that it is attached to. Only `running_steps` is called outside the loop."""
 
     supervised: bool
     """Whether this process survives a handler that crashes."""

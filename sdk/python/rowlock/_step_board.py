@@ -1,6 +1,6 @@
 """The oldest running step of each lease, in memory that the handlers' process shares with the one that sends heartbeats.
 
-A step is visible there even if it holds the interpreter lock. Writing needs no system call, which would release that lock and
+A step is visible there even if it holds the interpreter lock. Writing needs no I/O, which would release that lock and
 cost about as much as the rest of a short step.
 
 The memory begins with one byte for each slot, which tells whether it is in use. A slot has a checksum, so that the reader can
@@ -37,13 +37,13 @@ class Step(NamedTuple):
     """A step whose function is running."""
 
     began: float
-    """By `running.now`."""
+    """The start time, from `running.now`."""
     token: str
     name: str
 
 
 class StepBoard:
-    """Maps a file of `shared_file`, or without one, memory that no other process sees. One process writes, in any thread."""
+    """Maps a file from `shared_file`, or anonymous memory if there is none. One process writes, from any thread."""
 
     def __init__(self, fd: int | None = None) -> None:
         self._memory = mmap.mmap(-1 if fd is None else fd, _SIZE)
@@ -119,7 +119,7 @@ def _text(field: bytes) -> str:
 
 @contextmanager
 def shared_file() -> Iterator[int | None]:
-    """Provide the descriptor of an empty board, or None if no file can be created. A board outlives the descriptor."""
+    """Provide the descriptor of an empty board, or None on failure. A mapping remains valid after the descriptor is closed."""
     try:
         fd = _create_file() if os.name == "posix" else None  # elsewhere, a worker has one process
     except OSError as e:
