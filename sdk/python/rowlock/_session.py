@@ -139,7 +139,7 @@ class Session:
 
     def __init__(
         self, client: Client, info: Message, loop: Loop, listener: Listener,
-        *, until_empty: bool, supervised: bool, helper: HeartbeatProcess | None, read_steps: Callable[[], list[Step]],
+        *, until_empty: bool, supervised: bool, helper: HeartbeatProcess | None, read_steps: Callable[[], list[Step]] = list,
     ) -> None:  # fmt: skip
         self.seen = 0
         """Leases that the listener has processed; maintained by the listener."""

@@ -22,9 +22,7 @@ class Heartbeats(Case):
                 events.put("end")
 
         info = {"worker_id": "worker", "queues": [{"queue": self.queue}]}
-        session = Crashing(
-            self.client, info, mock.Mock(), mock.Mock(), until_empty=False, supervised=True, helper=None, read_steps=list
-        )
+        session = Crashing(self.client, info, mock.Mock(), mock.Mock(), until_empty=False, supervised=True, helper=None)
         self.addCleanup(session.close)
         session._heartbeat_due.set()
         self.assertEqual([events.get(timeout=60) for _ in range(2)], ["heartbeat"] * 2)
