@@ -149,8 +149,7 @@ class Session:
         self._read_steps = read_steps
         self._exchange = Exchange(client)
         self._id, self._ttl = "", 30.0
-        self._lock = threading.Lock()
-        self._changed = threading.Condition(self._lock)  # guards the fields below
+        self._changed = threading.Condition(threading.Lock())  # guards the fields below
         self._held: dict[str, Lease] = {}
         self._crashed: set[str] = set()  # held tokens that are left to expire with the session
         self._progress: dict[str, tuple[int, str]] = {}

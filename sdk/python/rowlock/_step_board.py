@@ -22,11 +22,13 @@ from contextlib import contextmanager
 from functools import cache
 from typing import NamedTuple
 
+from rowlock._steps.journal import MAX_NAME
+
 log = logging.getLogger("rowlock.worker")
 
 SLOTS = 4096  # the most leases that a session can hold
 
-_RECORD = struct.Struct("d20s256s")  # when the step began, the lease's token and the step's name
+_RECORD = struct.Struct(f"d20s{MAX_NAME}s")  # when the step began, the lease's token and the step's name
 _CHECKSUM_SIZE = 4
 _SLOT_SIZE = _CHECKSUM_SIZE + _RECORD.size
 _SIZE = SLOTS + SLOTS * _SLOT_SIZE

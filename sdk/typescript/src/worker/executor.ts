@@ -183,7 +183,7 @@ class LeaseSurroundings implements Surroundings {
   runningStep(name: string, isRunning: boolean): void {
     const { given, session, ticket } = this.lease;
     if ((given.feature_level ?? 0) < RUNNING_STEPS_LEVEL) return;
-    if (session.leases.get(given.token) !== this.lease) return; // by now, a later lease may have its slot
+    if (!session.holds(this.lease)) return; // by now, a later lease may have its slot
 
     this.#steps ??= new Map();
     const before = this.#steps.values().next().value;

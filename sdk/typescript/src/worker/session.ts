@@ -140,13 +140,13 @@ export class Session {
 
   /** Sends a lease's outcome until the server acknowledges or refuses it. */
   finish(lease: Lease, outcome: Settled): void {
-    const isGivenUp = lease.isGivenUp && this.isOpen && this.#holds(lease);
+    const isGivenUp = lease.isGivenUp && this.isOpen && this.holds(lease);
     lease.outcome = isGivenUp && lease.ran && outcome.kind !== "completed" ? lostContact() : outcome;
     this.owner.board.set(lease.ticket, FINISHED);
     if (isGivenUp || (this.isOpen && !(outcome.kind === "released" && lease.stopped === "lease_lost"))) {
       this.#outcomes.push(lease);
     } else {
-      if (this.#holds(lease)) this.heartbeats.post({ drop: [lease.given.token] });
+      if (this.holds(lease)) this.heartbeats.post({ drop: [lease.given.token] });
       this.#forget(lease, false);
     }
     this.flushSoon();
@@ -273,19 +273,19 @@ export class Session {
         continue;
       }
       if (error && lease.ran && !lease.stopped) this.#warn(`the outcome of ${lease} was refused: ${error.message}`);
-      if (this.#holds(lease)) drop.push(lease.given.token);
+      if (this.holds(lease)) drop.push(lease.given.token);
       this.#forget(lease, refused !== undefined && !error);
     }
     if (drop.length > 0) this.heartbeats.post({ drop });
   }
 
   /** Reports whether a lease still owns its token, which a later lease may have taken over. */
-  #holds(lease: Lease): boolean {
+  holds(lease: Lease): boolean {
     return this.leases.get(lease.given.token) === lease;
   }
 
   #forget(lease: Lease, recorded: boolean): void {
-    if (this.#holds(lease)) this.leases.delete(lease.given.token);
+    if (this.holds(lease)) this.leases.delete(lease.given.token);
     this.owner.board.remove(lease.ticket);
     this.owner.settled(lease, recorded);
   }
