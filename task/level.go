@@ -25,7 +25,7 @@ import "github.com/rowlock/rowlock/internal/base/protocol"
 // SupportedLevel is the highest feature level that this version supports. Every change to the
 // behavior of Apply, the record formats or the state hash must be gated by a new level. All members
 // then apply the log identically, whichever versions they run.
-const SupportedLevel = level12
+const SupportedLevel = level13
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
@@ -352,7 +352,7 @@ const (
 	levelGrownRuns = level11
 )
 
-// Level 12 has not been released.
+// Level 12 was released in 0.10.0.
 const (
 	level12 uint32 = 12
 
@@ -371,4 +371,9 @@ const (
 	levelUndoKeepsTurn = level12
 	// levelNoIdleCredit: a fair key that is passed over while it runs nothing saves no slot time.
 	levelNoIdleCredit = level12
+)
+
+// Level 13 has not been released.
+const (
+	level13 uint32 = 13
 )
