@@ -27,6 +27,8 @@ func TestLevel10IsFrozen(t *testing.T) { replayHistories(t, "testdata/level10.lo
 
 func TestLevel11IsFrozen(t *testing.T) { replayHistories(t, "testdata/level11.log.gz") }
 
+func TestLevel12IsFrozen(t *testing.T) { replayHistories(t, "testdata/level12.log.gz") }
+
 // replayHistories replays histories that a release recorded, and expects the same outcome of every entry. They come
 // from its own tests and from random commands, selected to cover the branches of Apply. If the test fails, the change needs a new feature
 // level. Do not record the file again: members of that release apply these entries the old way.

@@ -112,6 +112,18 @@ func TestLevel11LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel12LimitsAreFrozen pins the further limits that Apply enforces in 0.10.0.
+func TestLevel12LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"failures that open a breaker": {breakerThreshold, 5},
+		"life of an idle breaker":      {breakerIdle, 3600 * second},
+		"bytes of a breaker's error":   {maxBreakerError, 256},
+		"least time between probes":    {minProbeInterval, second / 10},
+		"most time between probes":     {maxProbeInterval, 30 * second},
+		"tasks for each transition":    {tasksPerTransition, 4},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 
